@@ -6,6 +6,7 @@
 mod audit;
 mod bundles;
 mod client;
+mod elections;
 mod history;
 mod peer;
 mod pools;

@@ -419,6 +419,12 @@ pub enum ClientRequest {
         /// All of them, after a read barrier. Otherwise only the newest that the node knows.
         is_whole: bool,
     },
+    /// Asks for the latest elections. Answered by `Elections`.
+    #[wire(kind = 0x0138)]
+    Elections {
+        /// Echoed in the reply.
+        request: RequestId,
+    },
     /// Counts the retained images that a change would delete. Answered by `Previewed`.
     #[wire(kind = 0x0129)]
     PreviewHistory {
@@ -937,6 +943,14 @@ pub enum ClientReply {
         timelines: Vec<Timeline>,
         /// The last entry that the node has applied.
         applied: LogIndex,
+    },
+    /// Answers `Elections`.
+    #[wire(kind = 0x0230)]
+    Elections {
+        /// From the request.
+        request: RequestId,
+        /// Ascending by term.
+        elections: Vec<crate::elections::Election>,
     },
     /// Answers `Audit`.
     #[wire(kind = 0x0226)]

@@ -20,6 +20,7 @@ pub mod counters;
 pub mod dedup;
 pub mod description;
 pub mod discards;
+pub mod elections;
 pub mod frame;
 pub mod grants;
 pub mod history;

@@ -203,6 +203,9 @@ pub struct FoundImage {
     pub forwards: Vec<LogIndex>,
     /// The inbox that was searched; otherwise all receivers that the key may know of.
     pub receivers: Vec<Whereabouts>,
+    /// The nodes that have all its bytes, ascending. Some may be down. `None` if the answer does not tell, as that of a
+    /// node of 0.6.0.
+    pub holders: Option<Vec<crate::ids::NodeId>>,
 }
 
 impl FoundImage {

@@ -6,6 +6,7 @@ use crate::audit::Author;
 use crate::capacity::NodeCapacity;
 use crate::cluster_change::{ClusterSettings, LeaveMode, SeatChange};
 use crate::description::Description;
+use crate::elections::Election;
 use crate::grants::{Grant, KeyId};
 use crate::history::{ForwardRecord, HistoryChange};
 use crate::ids::{
@@ -226,6 +227,8 @@ pub enum RecordBody {
         id: u64,
         /// The fingerprint of its data directory, if that is a copy which has had no other leader; otherwise 0.
         directory: u64,
+        /// How it came to lead. The state ignores this until `Version::ELECTIONS` is enabled, as older programs do.
+        election: Option<Election>,
     },
     /// A core has all bytes of these damaged images after all, and is their holder.
     Found(#[wire(flat(holder, records))] HolderCopies),
@@ -233,6 +236,12 @@ pub enum RecordBody {
     RepairRate {
         /// 0 for no minimum.
         bytes_per_second: u64,
+    },
+    /// Repeats the election of a term whose timeline began before `Version::ELECTIONS` was enabled, so that the state
+    /// has it.
+    Elected {
+        /// That of the present term.
+        election: Election,
     },
 }
 

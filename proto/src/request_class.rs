@@ -134,6 +134,7 @@ impl ClientRequest {
             Self::Activity { request, name, .. } if name.is_empty() => (Some(request), Leader, Right::Any),
             Self::Activity { request, name, .. } => (Some(request), Leader, Right::Read(name)),
             Self::Timelines { request, is_whole } => (Some(request), query(*is_whole, Applied), Right::Any),
+            Self::Elections { request } => (Some(request), Query(CommittedIfLeader), Right::Any),
             Self::ChangeRoute { request, .. } => (Some(request), Leader, Right::Administer),
             Self::Forward { request, forwarding } => (Some(request), Leader, Right::Forward(forwarding)),
             Self::ChangeHistory { request, change } => match change.body {

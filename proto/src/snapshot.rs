@@ -183,6 +183,9 @@ pub struct SnapshotHead {
     pub archives: Vec<crate::archives::KnownArchive>,
     /// No image with a later record was deleted unreceived. 0 before version 14.
     pub highest_deleted: LogIndex,
+    /// The latest elections, ascending. Empty before version 14.
+    #[wire(with = sparse)]
+    pub elections: Vec<crate::elections::Election>,
 }
 
 /// What a member said last about its version.

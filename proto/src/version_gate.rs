@@ -15,6 +15,8 @@ impl RecordBody {
         match self {
             RecordBody::Genesis { .. } | RecordBody::Enable { .. } => Version::FIRST,
             RecordBody::ChangeHistory(change) => change.min_version(),
+            // A timeline's election needs no gate: until that version is enabled, no state keeps it.
+            RecordBody::Elected { .. } => Version::ELECTIONS,
             _ => Version::BASE,
         }
     }

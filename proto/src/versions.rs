@@ -26,6 +26,8 @@ impl Version {
     pub const KNOWN_ARCHIVES: Version = Version(14);
     /// A path without `*` in a search is a whole path or file name, as in routes.
     pub const WHOLE_PATHS: Version = Version(14);
+    /// The cluster remembers its elections, and a leader that hands over says why.
+    pub const ELECTIONS: Version = Version(14);
     /// Small images travel in bundles.
     pub const BUNDLES: Version = Version(14);
     /// This program.

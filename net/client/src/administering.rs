@@ -3,7 +3,7 @@
 //! | file | has |
 //! |---|---|
 //! | `session`, `driver`, `multiplexer` | retries and deadlines; one connection for one client, or for many |
-//! | `client`, `cluster_choice` | registering, listing and status; choosing among several clusters |
+//! | `client`, `cluster_choice` | registering, listing, status and elections; choosing among several clusters |
 //! | `pools`, `postponed_limits` | an inbox's rules, a pool's images, and limits that begin later |
 //! | `history`, `family`, `chunk_reader`, `path_checks` | finding and reading images; the audit trail; timelines |
 //! | `replay`, `replay_plan`, `replay_copies` | sending retained images again |

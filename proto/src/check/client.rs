@@ -82,7 +82,7 @@ impl ClientRequest {
             ClientRequest::ChangeInbox { request: _, change, worker } => change.check_with(worker.as_deref()),
             ClientRequest::Drop { request: _, drop, proof: _ } => internal_name("name", &drop.name),
             ClientRequest::Timelines { request: _, is_whole: _ } | ClientRequest::Audit { .. } => Ok(()),
-            ClientRequest::Missing { .. } | ClientRequest::Filler { .. } => Ok(()),
+            ClientRequest::Missing { .. } | ClientRequest::Filler { .. } | ClientRequest::Elections { .. } => Ok(()),
             ClientRequest::SelfTest { request: _, part, duration_ms } => {
                 if let SelfTestPart::Path(peer) = part {
                     node("peer", *peer)?;
@@ -214,6 +214,7 @@ impl ClientReply {
                 length("objects", objects.len(), 0, MISSING_PAGE)?;
                 objects.iter().try_for_each(|object| image(object.image).and(fingerprint(object.fingerprint)))
             }
+            ClientReply::Elections { elections, .. } => super::elections::list(elections),
             ClientReply::Timelines { timelines, .. } => {
                 length("timelines", timelines.len(), 0, crate::timelines::TIMELINES_MAX)
             }

@@ -113,6 +113,7 @@ impl Findings {
             fingerprint(found.fingerprint)?;
             internal_name("images.sender", &found.sender)?;
             file_name(found.description.name())?;
+            length("images.holders", found.holders.as_ref().map_or(0, Vec::len), 0, crate::limits::HOLDERS_MAX)?;
         }
         Ok(())
     }

@@ -62,7 +62,11 @@ impl RecordBody {
             | RecordBody::Copying(copies)
             | RecordBody::Copied(copies)
             | RecordBody::Released(copies) => copies.check(),
-            RecordBody::Timeline { id, directory: _ } => range("id", *id, 1, u64::MAX),
+            RecordBody::Timeline { id, directory: _, election } => {
+                range("id", *id, 1, u64::MAX)?;
+                election.iter().try_for_each(crate::elections::Election::check)
+            }
+            RecordBody::Elected { election } => election.check(),
             RecordBody::Replacing(copies, yielding) | RecordBody::Replaced(copies, yielding) => {
                 shard("yielding", yielding.address)?;
                 copies.check()

@@ -77,6 +77,7 @@ impl SnapshotHead {
         distinct("reports", self.reports.iter().map(|&(id, _)| id))?;
         length("checkpoints", self.checkpoints.len(), 0, crate::log_checksum::CHECKPOINTS_MAX)?;
         length("timelines", self.timelines.len(), 0, crate::timelines::TIMELINES_MAX)?;
+        super::elections::list(&self.elections)?;
         length("capacities", self.capacities.len(), 0, NODES_MAX)?;
         length("archives", self.archives.len(), 0, crate::archives::ARCHIVES_MAX)?;
         length("links", self.links.len(), 0, LINKS_MAX)?;

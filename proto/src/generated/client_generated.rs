@@ -5624,6 +5624,102 @@ impl ::core::fmt::Debug for Timelines<'_> {
       ds.finish()
   }
 }
+pub enum ElectionsOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Elections<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Elections<'a> {
+  type Inner = Elections<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Elections<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Elections { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ElectionsArgs
+  ) -> ::flatbuffers::WIPOffset<Elections<'bldr>> {
+    let mut builder = ElectionsBuilder::new(_fbb);
+    builder.add_request(args.request);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Elections::VT_REQUEST, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Elections<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ElectionsArgs {
+    pub request: u64,
+}
+impl<'a> Default for ElectionsArgs {
+  #[inline]
+  fn default() -> Self {
+    ElectionsArgs {
+      request: 0,
+    }
+  }
+}
+
+pub struct ElectionsBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ElectionsBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Elections::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ElectionsBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ElectionsBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Elections<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Elections<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Elections");
+      ds.field("request", &self.request());
+      ds.finish()
+  }
+}
 pub enum PreviewHistoryOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -16561,6 +16657,120 @@ impl ::core::fmt::Debug for Timelines<'_> {
       ds.field("request", &self.request());
       ds.field("timelines", &self.timelines());
       ds.field("applied", &self.applied());
+      ds.finish()
+  }
+}
+pub enum ElectionsOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Elections<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Elections<'a> {
+  type Inner = Elections<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Elections<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_ELECTIONS: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Elections { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ElectionsArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Elections<'bldr>> {
+    let mut builder = ElectionsBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.elections { builder.add_elections(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Elections::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn elections(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Election<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Election>>>>(Elections::VT_ELECTIONS, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Elections<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::Election>>>>("elections", Self::VT_ELECTIONS, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ElectionsArgs<'a> {
+    pub request: u64,
+    pub elections: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Election<'a>>>>>,
+}
+impl<'a> Default for ElectionsArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ElectionsArgs {
+      request: 0,
+      elections: None, // required field
+    }
+  }
+}
+
+pub struct ElectionsBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ElectionsBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Elections::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_elections(&mut self, elections: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<super::ids::Election<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Elections::VT_ELECTIONS, elections);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ElectionsBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ElectionsBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Elections<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Elections::VT_ELECTIONS,"elections");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Elections<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Elections");
+      ds.field("request", &self.request());
+      ds.field("elections", &self.elections());
       ds.finish()
   }
 }

@@ -1647,6 +1647,188 @@ impl<'a> Object {
 
 }
 
+pub enum ElectionOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+/// See src/elections.rs.
+pub struct Election<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Election<'a> {
+  type Inner = Election<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Election<'a> {
+  pub const VT_TERM: ::flatbuffers::VOffsetT = 4;
+  pub const VT_LEADER: ::flatbuffers::VOffsetT = 6;
+  pub const VT_TIME_MS: ::flatbuffers::VOffsetT = 8;
+  pub const VT_CAUSE: ::flatbuffers::VOffsetT = 10;
+  pub const VT_FORMER: ::flatbuffers::VOffsetT = 12;
+  pub const VT_REASON: ::flatbuffers::VOffsetT = 14;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Election { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ElectionArgs
+  ) -> ::flatbuffers::WIPOffset<Election<'bldr>> {
+    let mut builder = ElectionBuilder::new(_fbb);
+    builder.add_former(args.former);
+    builder.add_time_ms(args.time_ms);
+    builder.add_leader(args.leader);
+    builder.add_term(args.term);
+    builder.add_reason(args.reason);
+    builder.add_cause(args.cause);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn term(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Election::VT_TERM, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn leader(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Election::VT_LEADER, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn time_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Election::VT_TIME_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn cause(&self) -> u8 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u8>(Election::VT_CAUSE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn former(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Election::VT_FORMER, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn reason(&self) -> u8 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u8>(Election::VT_REASON, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Election<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("term", Self::VT_TERM, false)?
+     .visit_field::<u64>("leader", Self::VT_LEADER, false)?
+     .visit_field::<u64>("time_ms", Self::VT_TIME_MS, false)?
+     .visit_field::<u8>("cause", Self::VT_CAUSE, false)?
+     .visit_field::<u64>("former", Self::VT_FORMER, false)?
+     .visit_field::<u8>("reason", Self::VT_REASON, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ElectionArgs {
+    pub term: u64,
+    pub leader: u64,
+    pub time_ms: u64,
+    pub cause: u8,
+    pub former: u64,
+    pub reason: u8,
+}
+impl<'a> Default for ElectionArgs {
+  #[inline]
+  fn default() -> Self {
+    ElectionArgs {
+      term: 0,
+      leader: 0,
+      time_ms: 0,
+      cause: 0,
+      former: 0,
+      reason: 0,
+    }
+  }
+}
+
+pub struct ElectionBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ElectionBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_term(&mut self, term: u64) {
+    self.fbb_.push_slot::<u64>(Election::VT_TERM, term, 0);
+  }
+  #[inline]
+  pub fn add_leader(&mut self, leader: u64) {
+    self.fbb_.push_slot::<u64>(Election::VT_LEADER, leader, 0);
+  }
+  #[inline]
+  pub fn add_time_ms(&mut self, time_ms: u64) {
+    self.fbb_.push_slot::<u64>(Election::VT_TIME_MS, time_ms, 0);
+  }
+  #[inline]
+  pub fn add_cause(&mut self, cause: u8) {
+    self.fbb_.push_slot::<u8>(Election::VT_CAUSE, cause, 0);
+  }
+  #[inline]
+  pub fn add_former(&mut self, former: u64) {
+    self.fbb_.push_slot::<u64>(Election::VT_FORMER, former, 0);
+  }
+  #[inline]
+  pub fn add_reason(&mut self, reason: u8) {
+    self.fbb_.push_slot::<u8>(Election::VT_REASON, reason, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ElectionBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ElectionBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Election<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Election<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Election");
+      ds.field("term", &self.term());
+      ds.field("leader", &self.leader());
+      ds.field("time_ms", &self.time_ms());
+      ds.field("cause", &self.cause());
+      ds.field("former", &self.former());
+      ds.field("reason", &self.reason());
+      ds.finish()
+  }
+}
 pub enum DetailsOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -11970,6 +12152,7 @@ impl<'a> FoundImage<'a> {
   pub const VT_RESULTS: ::flatbuffers::VOffsetT = 28;
   pub const VT_FORWARDS: ::flatbuffers::VOffsetT = 30;
   pub const VT_RECEIVERS: ::flatbuffers::VOffsetT = 32;
+  pub const VT_HOLDERS: ::flatbuffers::VOffsetT = 34;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -11985,6 +12168,7 @@ impl<'a> FoundImage<'a> {
     builder.add_accepted_ms(args.accepted_ms);
     builder.add_original_record(args.original_record);
     builder.add_record(args.record);
+    if let Some(x) = args.holders { builder.add_holders(x); }
     if let Some(x) = args.receivers { builder.add_receivers(x); }
     if let Some(x) = args.forwards { builder.add_forwards(x); }
     if let Some(x) = args.results { builder.add_results(x); }
@@ -12105,6 +12289,13 @@ impl<'a> FoundImage<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Whereabouts>>>>(FoundImage::VT_RECEIVERS, None).unwrap()}
   }
+  #[inline]
+  pub fn holders(&self) -> Option<::flatbuffers::Vector<'a, u64>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(FoundImage::VT_HOLDERS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for FoundImage<'_> {
@@ -12128,6 +12319,7 @@ impl ::flatbuffers::Verifiable for FoundImage<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("results", Self::VT_RESULTS, true)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("forwards", Self::VT_FORWARDS, true)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Whereabouts>>>>("receivers", Self::VT_RECEIVERS, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("holders", Self::VT_HOLDERS, false)?
      .finish();
     Ok(())
   }
@@ -12148,6 +12340,7 @@ pub struct FoundImageArgs<'a> {
     pub results: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
     pub forwards: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
     pub receivers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Whereabouts<'a>>>>>,
+    pub holders: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
 }
 impl<'a> Default for FoundImageArgs<'a> {
   #[inline]
@@ -12168,6 +12361,7 @@ impl<'a> Default for FoundImageArgs<'a> {
       results: None, // required field
       forwards: None, // required field
       receivers: None, // required field
+      holders: None,
     }
   }
 }
@@ -12238,6 +12432,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FoundImageBuilder<'a, 'b, A> 
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(FoundImage::VT_RECEIVERS, receivers);
   }
   #[inline]
+  pub fn add_holders(&mut self, holders: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(FoundImage::VT_HOLDERS, holders);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> FoundImageBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     FoundImageBuilder {
@@ -12278,6 +12476,7 @@ impl ::core::fmt::Debug for FoundImage<'_> {
       ds.field("results", &self.results());
       ds.field("forwards", &self.forwards());
       ds.field("receivers", &self.receivers());
+      ds.field("holders", &self.holders());
       ds.finish()
   }
 }

@@ -12,10 +12,10 @@ pub mod record {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_RECORD_BODY: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_RECORD_BODY: u8 = 39;
+pub const ENUM_MAX_RECORD_BODY: u8 = 40;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 40] = [
+pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 41] = [
   RecordBody::NONE,
   RecordBody::Genesis,
   RecordBody::Register,
@@ -56,6 +56,7 @@ pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 40] = [
   RecordBody::Timeline,
   RecordBody::Found,
   RecordBody::RepairRate,
+  RecordBody::Elected,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -103,9 +104,10 @@ impl RecordBody {
   pub const Timeline: Self = Self(37);
   pub const Found: Self = Self(38);
   pub const RepairRate: Self = Self(39);
+  pub const Elected: Self = Self(40);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 39;
+  pub const ENUM_MAX: u8 = 40;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Genesis,
@@ -147,6 +149,7 @@ impl RecordBody {
     Self::Timeline,
     Self::Found,
     Self::RepairRate,
+    Self::Elected,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -191,6 +194,7 @@ impl RecordBody {
       Self::Timeline => Some("Timeline"),
       Self::Found => Some("Found"),
       Self::RepairRate => Some("RepairRate"),
+      Self::Elected => Some("Elected"),
       _ => None,
     }
   }
@@ -4849,6 +4853,7 @@ impl<'a> ::flatbuffers::Follow<'a> for Timeline<'a> {
 impl<'a> Timeline<'a> {
   pub const VT_ID: ::flatbuffers::VOffsetT = 4;
   pub const VT_DIRECTORY: ::flatbuffers::VOffsetT = 6;
+  pub const VT_ELECTION: ::flatbuffers::VOffsetT = 8;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -4857,11 +4862,12 @@ impl<'a> Timeline<'a> {
   #[allow(unused_mut)]
   pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
     _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
-    args: &'args TimelineArgs
+    args: &'args TimelineArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Timeline<'bldr>> {
     let mut builder = TimelineBuilder::new(_fbb);
     builder.add_directory(args.directory);
     builder.add_id(args.id);
+    if let Some(x) = args.election { builder.add_election(x); }
     builder.finish()
   }
 
@@ -4880,6 +4886,13 @@ impl<'a> Timeline<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Timeline::VT_DIRECTORY, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn election(&self) -> Option<super::ids::Election<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Election>>(Timeline::VT_ELECTION, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Timeline<'_> {
@@ -4890,20 +4903,23 @@ impl ::flatbuffers::Verifiable for Timeline<'_> {
     v.visit_table(pos)?
      .visit_field::<u64>("id", Self::VT_ID, false)?
      .visit_field::<u64>("directory", Self::VT_DIRECTORY, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Election>>("election", Self::VT_ELECTION, false)?
      .finish();
     Ok(())
   }
 }
-pub struct TimelineArgs {
+pub struct TimelineArgs<'a> {
     pub id: u64,
     pub directory: u64,
+    pub election: Option<::flatbuffers::WIPOffset<super::ids::Election<'a>>>,
 }
-impl<'a> Default for TimelineArgs {
+impl<'a> Default for TimelineArgs<'a> {
   #[inline]
   fn default() -> Self {
     TimelineArgs {
       id: 0,
       directory: 0,
+      election: None,
     }
   }
 }
@@ -4920,6 +4936,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TimelineBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_directory(&mut self, directory: u64) {
     self.fbb_.push_slot::<u64>(Timeline::VT_DIRECTORY, directory, 0);
+  }
+  #[inline]
+  pub fn add_election(&mut self, election: ::flatbuffers::WIPOffset<super::ids::Election<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Election>>(Timeline::VT_ELECTION, election);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> TimelineBuilder<'a, 'b, A> {
@@ -4941,6 +4961,104 @@ impl ::core::fmt::Debug for Timeline<'_> {
     let mut ds = f.debug_struct("Timeline");
       ds.field("id", &self.id());
       ds.field("directory", &self.directory());
+      ds.field("election", &self.election());
+      ds.finish()
+  }
+}
+pub enum ElectedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Elected<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Elected<'a> {
+  type Inner = Elected<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Elected<'a> {
+  pub const VT_ELECTION: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Elected { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ElectedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Elected<'bldr>> {
+    let mut builder = ElectedBuilder::new(_fbb);
+    if let Some(x) = args.election { builder.add_election(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn election(&self) -> super::ids::Election<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Election>>(Elected::VT_ELECTION, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Elected<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Election>>("election", Self::VT_ELECTION, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ElectedArgs<'a> {
+    pub election: Option<::flatbuffers::WIPOffset<super::ids::Election<'a>>>,
+}
+impl<'a> Default for ElectedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ElectedArgs {
+      election: None, // required field
+    }
+  }
+}
+
+pub struct ElectedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ElectedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_election(&mut self, election: ::flatbuffers::WIPOffset<super::ids::Election<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Election>>(Elected::VT_ELECTION, election);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ElectedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ElectedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Elected<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Elected::VT_ELECTION,"election");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Elected<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Elected");
+      ds.field("election", &self.election());
       ds.finish()
   }
 }
@@ -5777,6 +5895,20 @@ impl<'a> Record<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_elected(&self) -> Option<Elected<'a>> {
+    if self.body_type() == RecordBody::Elected {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Elected::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Record<'_> {
@@ -5827,6 +5959,7 @@ impl ::flatbuffers::Verifiable for Record<'_> {
           RecordBody::Timeline => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Timeline>>("RecordBody::Timeline", pos),
           RecordBody::Found => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Found>>("RecordBody::Found", pos),
           RecordBody::RepairRate => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<RepairRate>>("RecordBody::RepairRate", pos),
+          RecordBody::Elected => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Elected>>("RecordBody::Elected", pos),
           _ => Ok(()),
         }
      })?
@@ -6171,6 +6304,13 @@ impl ::core::fmt::Debug for Record<'_> {
         },
         RecordBody::RepairRate => {
           if let Some(x) = self.body_as_repair_rate() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::Elected => {
+          if let Some(x) = self.body_as_elected() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

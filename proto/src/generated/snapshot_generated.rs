@@ -650,6 +650,7 @@ impl<'a> Head<'a> {
   pub const VT_REPAIR_RATE_MIN: ::flatbuffers::VOffsetT = 66;
   pub const VT_ARCHIVES: ::flatbuffers::VOffsetT = 68;
   pub const VT_HIGHEST_DELETED: ::flatbuffers::VOffsetT = 70;
+  pub const VT_ELECTIONS: ::flatbuffers::VOffsetT = 72;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -675,6 +676,7 @@ impl<'a> Head<'a> {
     builder.add_inbox_images_max(args.inbox_images_max);
     builder.add_log_time_ms(args.log_time_ms);
     builder.add_image_bytes_max(args.image_bytes_max);
+    if let Some(x) = args.elections { builder.add_elections(x); }
     if let Some(x) = args.archives { builder.add_archives(x); }
     if let Some(x) = args.timelines { builder.add_timelines(x); }
     if let Some(x) = args.capacities { builder.add_capacities(x); }
@@ -937,6 +939,13 @@ impl<'a> Head<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Head::VT_HIGHEST_DELETED, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn elections(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Election<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Election>>>>(Head::VT_ELECTIONS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Head<'_> {
@@ -979,6 +988,7 @@ impl ::flatbuffers::Verifiable for Head<'_> {
      .visit_field::<u64>("repair_rate_min", Self::VT_REPAIR_RATE_MIN, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::KnownArchive>>>>("archives", Self::VT_ARCHIVES, false)?
      .visit_field::<u64>("highest_deleted", Self::VT_HIGHEST_DELETED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::Election>>>>("elections", Self::VT_ELECTIONS, false)?
      .finish();
     Ok(())
   }
@@ -1018,6 +1028,7 @@ pub struct HeadArgs<'a> {
     pub repair_rate_min: u64,
     pub archives: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::KnownArchive<'a>>>>>,
     pub highest_deleted: u64,
+    pub elections: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Election<'a>>>>>,
 }
 impl<'a> Default for HeadArgs<'a> {
   #[inline]
@@ -1057,6 +1068,7 @@ impl<'a> Default for HeadArgs<'a> {
       repair_rate_min: 0,
       archives: None,
       highest_deleted: 0,
+      elections: None,
     }
   }
 }
@@ -1203,6 +1215,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HeadBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Head::VT_HIGHEST_DELETED, highest_deleted, 0);
   }
   #[inline]
+  pub fn add_elections(&mut self, elections: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<super::ids::Election<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Head::VT_ELECTIONS, elections);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HeadBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     HeadBuilder {
@@ -1256,6 +1272,7 @@ impl ::core::fmt::Debug for Head<'_> {
       ds.field("repair_rate_min", &self.repair_rate_min());
       ds.field("archives", &self.archives());
       ds.field("highest_deleted", &self.highest_deleted());
+      ds.field("elections", &self.elections());
       ds.finish()
   }
 }

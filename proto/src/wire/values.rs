@@ -8,6 +8,7 @@ use super::{Arg, DecodeError, Encoder, Item, Offset, Put, Take, with};
 use crate::client::{CoreStatus, RaftRole};
 use crate::cluster_change::LeaveMode;
 use crate::discards::Discards;
+use crate::elections::ElectionCause;
 use crate::generated::{answer, ask, ids, peer, record, reply, snapshot};
 use crate::grants::KeyId;
 use crate::ids::{
@@ -129,6 +130,8 @@ stored! {
         |found: &ids::U128| Ok(u128::from(found.high()) << 64 | u128::from(found.low()));
     VersionRange: |range, encoder| -> (u16, u16) { (range.running.put(encoder), range.min_version.put(encoder)) },
         |found: (u16, u16)| Ok(VersionRange { running: Take::take(found.0)?, min_version: Take::take(found.1)? });
+    ElectionCause: |cause, _| -> (u8, u64, u8) { cause.to_fields() },
+        |found: (u8, u64, u8)| Ok(ElectionCause::from_fields(found.0, NodeId(found.1), found.2));
     ClusterId: |id, encoder| -> ids::U128 { id.0.put(encoder) }, |found: &ids::U128| Take::take(found).map(ClusterId);
     (NodeId, CoreId): |(node, core), _| -> ids::Address { ids::Address::new(node.0, core.0) },
         |found: &ids::Address| Ok((NodeId(found.node()), CoreId(found.core())));

@@ -20,6 +20,7 @@ mod cores;
 mod definitions;
 mod details;
 mod divergent_logs;
+mod elections;
 mod errors;
 mod fanout;
 mod foreign_clusters;

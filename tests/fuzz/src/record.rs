@@ -69,6 +69,7 @@ fn check_bytes(bytes: &[u8]) {
             | ChangeLink(_)
             | ChangeRoute(_)
             | Postpone(_)
+            | RecordBody::Elected { .. }
             | RecordBody::RepairRate { .. }
             | Restrict(_)
             | SignIn(_)

@@ -6,7 +6,7 @@ use proto::history::{
     ForwardRecord, ForwardRequest, Forwarded, Histories, HistoryAction, HistoryChange, HistoryLimit, InboxHistory,
     Retention,
 };
-use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, RequestId, Sequence, SessionId};
+use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, NodeId, RequestId, Sequence, SessionId};
 use proto::postponed_limits::DeletionPreview;
 use proto::query::{Fate, Findings, FoundImage, Query, Whereabouts};
 use proto::record::RecordBody;
@@ -99,6 +99,8 @@ pub(super) fn replies(request: RequestId) -> Vec<ClientReply> {
         })],
         ..FoundImage::default()
     });
+    let held = literal!(FoundImage { holders: Some(vec![NodeId(1), NodeId(3)]), ..image.clone() });
+    let with_holders = literal!(Findings { images: vec![held], ..Findings::default() });
     let findings = literal!(Findings {
         images: vec![image],
         next: Some(7),
@@ -107,6 +109,7 @@ pub(super) fn replies(request: RequestId) -> Vec<ClientReply> {
     });
     vec![
         ClientReply::Findings { request, findings },
+        ClientReply::Findings { request, findings: with_holders },
         ClientReply::Histories {
             request,
             histories: literal!(Histories { default_ms: 8000, inboxes: vec![history], ..Histories::default() }),

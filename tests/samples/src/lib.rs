@@ -25,6 +25,7 @@ mod activity;
 mod audit;
 mod bundles;
 mod copies;
+mod elections;
 mod health;
 mod history;
 mod load;
@@ -426,6 +427,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
     .chain(audit::requests(REQUEST))
     .chain(copies::requests(REQUEST))
     .chain(load::requests(REQUEST))
+    .chain([ClientRequest::Elections { request: REQUEST }])
     .chain([ClientRequest::Activity { request: REQUEST, name: "detect".into(), first: INBOX }])
     .chain([bundle(), bundle_of_results()].map(ClientRequest::Bundle))
     .collect()
@@ -591,6 +593,7 @@ pub fn client_replies() -> Vec<ClientReply> {
         vec![audit::reply(REQUEST)],
         copies::replies(REQUEST),
         load::replies(REQUEST),
+        vec![ClientReply::Elections { request: REQUEST, elections: elections::list() }],
         vec![
             ClientReply::Activity { request: REQUEST, page: activity::page() },
             ClientReply::Routes { request: REQUEST, page: routes::page() },
@@ -1137,6 +1140,7 @@ pub fn records() -> Vec<Record> {
         .enumerate()
         .map(with_time)
         .chain([audit::record()])
+        .chain(elections::records())
         .collect()
 }
 
@@ -1177,7 +1181,9 @@ pub fn pieces() -> Vec<SnapshotPiece> {
         forgotten: 0,
         forgotten_ms: 0,
         highest_deleted: LogIndex(0),
+        elections: Vec::new(),
     };
+    let elected = SnapshotHead { elections: elections::list(), ..head.clone() };
     let archives = vec![proto::archives::KnownArchive { pool: "records".into(), address: "s3://a".into(), id: 3 }];
     let archived = SnapshotPiece { head: Some(SnapshotHead { archives, ..head.clone() }), ..SnapshotPiece::default() };
     let chained = SnapshotHead { chain: Some(9), checkpoints: vec![health::CHECKPOINT], ..head.clone() };
@@ -1238,6 +1244,7 @@ pub fn pieces() -> Vec<SnapshotPiece> {
         SnapshotPiece { head: Some(chained), ..SnapshotPiece::default() },
         pools::outputs_piece(),
         archived,
+        SnapshotPiece { head: Some(elected), ..SnapshotPiece::default() },
         pools::postponed_piece(inbox.clone()),
         pools::lapsed_piece(pools::piece(inbox.clone(), undelivered.clone())),
         pools::piece(inbox, undelivered.clone()),

@@ -30,7 +30,7 @@ pub(super) fn records() -> [RecordBody; 2] {
     let holder =
         Holder { address: CoreAddress { node: NodeId(2), ..CoreAddress::default() }, incarnation: Incarnation(1) };
     [
-        RecordBody::Timeline { id: TIMELINE.id, directory: 3 },
+        RecordBody::Timeline { id: TIMELINE.id, directory: 3, election: None },
         RecordBody::Found(HolderCopies { holder, records: vec![LogIndex(9)] }),
     ]
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster;
 pub(crate) mod deduplication;
+pub(crate) mod elections;
 pub(crate) mod keys;
 pub(crate) mod limits;
 pub(crate) mod oracle;

@@ -6,6 +6,7 @@ pub(crate) mod bundles;
 pub(crate) mod corruption;
 pub mod cuts;
 pub(crate) mod drives;
+pub(crate) mod elections;
 pub mod half_broken;
 pub(crate) mod health;
 pub mod listeners;

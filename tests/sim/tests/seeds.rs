@@ -2,8 +2,9 @@
 
 mod logs;
 
-use sim::scenario::RunLimits;
+use sim::scenario::{Run, RunLimits};
 use sim::shrink::{command, try_run};
+use sim::world::WorldPlan;
 
 const SHORT: RunLimits = RunLimits { phases: 3, ..RunLimits::FULL };
 
@@ -32,4 +33,9 @@ fn images_cross_to_another_cluster_through_faults() {
 #[test]
 fn bundles_keep_the_promises_through_faults() {
     check(5, RunLimits { bundles: true, ..SHORT });
+}
+
+#[test]
+fn every_node_tells_why_the_leader_changed() {
+    Run::new(WorldPlan::quiet(1, 3)).elections_are_explained();
 }

@@ -1,6 +1,7 @@
 //! `helio cluster`: changes a running cluster.
 
 mod arguments;
+mod elections;
 mod maintenance;
 mod selftest;
 #[cfg(feature = "engine")]
@@ -48,6 +49,7 @@ If its machine is retired, see to these (docs/operate/recovery.md):
 pub fn run(command: &ClusterCommand) -> Result<(), Failure> {
     match command {
         ClusterCommand::List { nodes, json } => status_of(nodes).map(|status| list(&status, *json)),
+        ClusterCommand::Elections(arguments) => elections::run(arguments),
         ClusterCommand::Set(arguments) => set(arguments),
         ClusterCommand::Plan { node, weight, nodes, json } => {
             status_of(nodes).map(|status| plan(&status, NodeId(*node), *weight, *json))

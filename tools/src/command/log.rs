@@ -9,6 +9,7 @@ pub mod history;
 mod print;
 mod repair;
 mod stat;
+mod terms;
 mod verify;
 
 use std::io::{self, BufWriter};

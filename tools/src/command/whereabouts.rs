@@ -9,7 +9,7 @@ use admin::text::{details, local_time};
 use clap::Args;
 use heliograph::files::file_name::printable;
 use heliograph::{Client, Fate, FoundImage, Query, Whereabouts};
-use proto::ids::{ImageId, LogIndex};
+use proto::ids::{ImageId, LogIndex, NodeId};
 use proto::links::is_remote;
 use proto::query::RELATED_MAX;
 use serde_json::{Value, json};
@@ -20,8 +20,9 @@ use crate::terminal::notices::Stderr;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-For each receiver, this shows whether the image waits, is leased, has failed or was received. It also lists the \
-image's input, and the copies and results made from it.
+For each receiver, this shows whether the image waits, is leased, has failed or was received. It also names \
+the nodes that store its bytes, whether they are up or down, and lists the image's input, and the copies and \
+results made from it.
 
 The cluster knows an image only while an inbox has or retains it. Otherwise the exit code is 15, which does not \
 mean that the image never arrived.
@@ -168,9 +169,19 @@ fn print(indent: &str, kind: &str, image: &FoundImage) {
     );
     if image.is_damaged {
         say!("{indent}  {}: no node has its bytes any more", if image.is_erased { "erased" } else { "lost" });
+    } else {
+        say!("{indent}  {}", text_of_holders(image.holders.as_deref()));
     }
     for at in &image.receivers {
         say!("{indent}  {}", printable(&text_of(at)));
+    }
+}
+
+fn text_of_holders(holders: Option<&[NodeId]>) -> String {
+    match holders {
+        None => "stored on unknown nodes: the node that answered must be upgraded to name them".to_owned(),
+        Some([]) => "stored only on nodes that are gone, or have lost their data; see `helio status`".to_owned(),
+        Some(nodes) => format!("stored on {}", Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(" ")),
     }
 }
 
@@ -197,8 +208,7 @@ fn text_of(at: &Whereabouts) -> String {
 }
 
 fn json_of(image: &FoundImage) -> Value {
-    history::add_image_to_json(
-        json!({ "receivers": Value::from_iter(image.receivers.iter().map(history::json_of_fate)) }),
-        image,
-    )
+    let receivers = Value::from_iter(image.receivers.iter().map(history::json_of_fate));
+    let holders = image.holders.as_ref().map(|nodes| Value::from_iter(nodes.iter().map(|node| node.0)));
+    history::add_image_to_json(json!({ "receivers": receivers, "holders": holders }), image)
 }

@@ -362,6 +362,7 @@ impl GroupMember {
         // Scrub before raft's tick: corruption that a snapshot covers is no reason to transfer leadership.
         self.snapshots.scrub(cx, self.manager.log_mut());
         self.manager.set_slow(self.state.ring().slow().collect());
+        self.manager.set_enabled(self.state.enabled());
         self.manager.on_tick(cx.now);
         self.manager.tick_log_repair(cx.out);
         self.snapshots.on_tick(cx, &mut self.state, &mut self.manager);
@@ -435,9 +436,8 @@ impl GroupMember {
         let mut audience = Audience::default();
         loop {
             if may_propose(&self.state, &self.manager) {
-                let term = self.manager.status().term;
                 let directory = self.restore_detector.copy_id();
-                self.duties.begin_timeline(&self.state, term, cx.now, config.entropy[1], directory);
+                self.duties.begin_term(cx, &self.state, &self.manager, config, directory);
             } else if self.manager.is_serving() {
                 self.duties.open_log(&self.state, &self.membership, config, cx.now);
             }

@@ -54,7 +54,7 @@ use proto::time::{LogTime, WallTime};
 use proto::versions::Version;
 
 pub use self::audit_trail::AuditTrail;
-pub use self::cluster::{ChecksumChain, ClusterState, LogMatch, MemberTable, TimelineList};
+pub use self::cluster::{ChecksumChain, ClusterState, ElectionList, LogMatch, MemberTable, TimelineList};
 pub use self::history::RetainedImages;
 pub use self::images::ImageTable;
 pub(crate) use self::images::{DescriptionPage, Descriptions, PackedDescriptions};
@@ -98,6 +98,7 @@ pub struct State {
     applied: LogIndex,
     checksum_chain: ChecksumChain,
     timelines: TimelineList,
+    elections: ElectionList,
     frozen: Option<Box<FrozenState>>, // while a snapshot is made
 }
 
@@ -158,9 +159,18 @@ impl State {
                 }
                 ApplyOutcome::Changed
             }
-            RecordBody::Timeline { id, directory } => {
+            RecordBody::Timeline { id, directory, election } => {
                 self.timelines.begin(index, *id, *directory);
+                if let Some(election) = election
+                    && ApplyRule::Elections.applies_in(enabled)
+                {
+                    self.elections.add(*election);
+                }
                 ApplyOutcome::Changed
+            }
+            RecordBody::Elected { election } => {
+                self.elections.add(*election);
+                ApplyOutcome::Nothing
             }
             // Keys.
             RecordBody::Grant(grant) => self.keys.grant(grant, wall_time),
@@ -242,6 +252,11 @@ impl State {
     /// Which leader wrote which entries.
     pub fn timelines(&self) -> &TimelineList {
         &self.timelines
+    }
+
+    /// The latest elections.
+    pub fn elections(&self) -> &ElectionList {
+        &self.elections
     }
 
     /// The version whose records the cluster uses.

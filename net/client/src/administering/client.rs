@@ -7,11 +7,14 @@ use std::time::{Duration, Instant};
 use heliograph_macros::blocking;
 use proto::client::NodeStatus;
 use proto::cluster_change::ClusterChange;
+use proto::elections::Election;
 use proto::grants::Grant;
 use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxRequest, InboxStatus, PlacedImage, WaitingPage};
 use proto::refusal::Refusal;
+use proto::remedies;
 use proto::search::{InboxSearch, SearchPage};
+use proto::versions::Version;
 
 use crate::administering::cluster_choice::other_cluster;
 use crate::administering::driver::{RequestDriver, RpcCompletion};
@@ -219,6 +222,21 @@ impl AsyncClient {
             mismatched_reply()
         };
         Ok(*status)
+    }
+
+    /// The latest elections, the oldest first. A node without a leader tells those that it knows.
+    #[doc(hidden)]
+    pub async fn elections(&mut self) -> Result<Vec<Election>, ClientError> {
+        // An older node would end the connection. Once the version is enabled, there is none.
+        if self.status().await?.enabled < Version::ELECTIONS {
+            let problem = format!("a cluster lists its elections once it has enabled version {}", Version::ELECTIONS);
+            let text = remedies::with_upgrade_steps(&problem, &["upgrade and start every node".to_owned()]);
+            return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
+        }
+        let RpcReply::Elections(elections) = self.ask("asking for the elections", Rpc::Elections).await? else {
+            mismatched_reply()
+        };
+        Ok(elections)
     }
 
     /// Changes the cluster's settings, or gives up a node that is down.

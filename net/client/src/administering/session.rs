@@ -116,6 +116,8 @@ pub enum Rpc {
     Timelines,
     /// Only the newest timeline that the node knows.
     Timeline,
+    /// The latest elections. `Version::ELECTIONS` must be enabled.
+    Elections,
     /// See `ClientRequest::Activity`.
     Activity(String, InboxId),
 }
@@ -197,6 +199,8 @@ pub enum RpcReply {
     Audit(AuditPage),
     /// To `Timelines` and `Timeline`.
     Timelines(Timelines),
+    /// To `Elections`.
+    Elections(Vec<proto::elections::Election>),
     /// To `Activity`.
     Activity(ActivityPage),
 }
@@ -446,6 +450,9 @@ impl RequestSession {
             ClientReply::Timelines { request, timelines, applied } => {
                 self.on_answer(request, RpcReply::Timelines(Timelines::new(timelines, applied)), actions);
             }
+            ClientReply::Elections { request, elections } => {
+                self.on_answer(request, RpcReply::Elections(elections), actions)
+            }
             ClientReply::Seals { request, seals } => self.on_answer(request, RpcReply::Seals(seals), actions),
             ClientReply::DedupRecord { request, dedup_record: record } => {
                 self.on_answer(request, RpcReply::DedupRecord(record), actions)
@@ -498,6 +505,7 @@ impl RequestSession {
                     | (Rpc::Inboxes(..), RpcReply::Inboxes(_))
                     | (Rpc::Drop(_) | Rpc::DropSeen(..), RpcReply::Dropped(_))
                     | (Rpc::Timelines | Rpc::Timeline, RpcReply::Timelines(_))
+                    | (Rpc::Elections, RpcReply::Elections(_))
                     | (Rpc::Waiting(..) | Rpc::Watch(..), RpcReply::Waiting(_))
                     | (Rpc::Peek(..) | Rpc::PeekHistory(..), RpcReply::Peeked)
                     | (Rpc::Query(_), RpcReply::Findings(_))
@@ -642,6 +650,7 @@ impl RequestSession {
                 Rpc::Audit(after) => ClientRequest::Audit { request, after: *after },
                 Rpc::Timelines => ClientRequest::Timelines { request, is_whole: true },
                 Rpc::Timeline => ClientRequest::Timelines { request, is_whole: false },
+                Rpc::Elections => ClientRequest::Elections { request },
                 Rpc::Received(records, wait_ms) => {
                     ClientRequest::Received { request, records: records.clone(), wait_ms: *wait_ms }
                 }

@@ -19,7 +19,7 @@ macro_rules! replies_of {
         ClientReply::Registered { .. } | ClientReply::Status { .. } | ClientReply::Done { .. } | ClientReply::Inboxes { .. } | ClientReply::Waiting { .. } | ClientReply::Peeked { .. } | ClientReply::Dropped { .. } | ClientReply::Grants { .. } | ClientReply::Seals { .. } | ClientReply::DedupRecord { .. } | ClientReply::Found { .. } | ClientReply::Previewed { .. } | ClientReply::Postponed { .. } | ClientReply::Links { .. } | ClientReply::Received { .. } | ClientReply::InboxChanged { .. }
             | ClientReply::Findings { .. } | ClientReply::Histories { .. } | ClientReply::Forwarded { .. } | ClientReply::Routes { .. } | ClientReply::Leased { .. }
             | ClientReply::Timelines { .. } | ClientReply::Audit { .. } | ClientReply::Missing { .. }
-            | ClientReply::SelfTested { .. } | ClientReply::Activity { .. }
+            | ClientReply::SelfTested { .. } | ClientReply::Elections { .. } | ClientReply::Activity { .. }
     };
     ($($group:ident),+) => {
         $(replies_of!($group))|+

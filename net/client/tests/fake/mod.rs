@@ -428,6 +428,7 @@ impl FakeConnection {
             | ClientRequest::Forward { .. }
             | ClientRequest::Routes { .. }
             | ClientRequest::Timelines { .. }
+            | ClientRequest::Elections { .. }
             | ClientRequest::Audit { .. }
             | ClientRequest::Activity { .. }
             | ClientRequest::Missing { .. }

@@ -48,6 +48,7 @@ use crate::census;
 use crate::environment::setup::CACHE_BYTES;
 use crate::history::model::HistoryModel;
 use crate::history::trail::AuditTrailChecks;
+use crate::invariants::elections::{ElectionChecks, TermFacts};
 use crate::invariants::keys::KeyChecks;
 use crate::invariants::pools::PoolChecks;
 use crate::invariants::queries::QueryChecks;
@@ -57,6 +58,7 @@ use crate::world::Disks;
 /// Numbers of raft's message types.
 const APPEND_RESPONSE: u8 = 4;
 const VOTE_RESPONSE: u8 = 6;
+const TIMEOUT_NOW: u8 = 14;
 /// Buffers that one core may hold: its cache and all transfers under way.
 const BUFFERS_MAX: usize = 4096;
 
@@ -86,6 +88,7 @@ pub struct Checks {
     pub pools: PoolChecks,
     pub(crate) history: HistoryModel,
     trail: AuditTrailChecks,
+    elections: ElectionChecks,
     pub(crate) routes: RouteModel,
     pub(crate) keys: KeyChecks,
     pub(crate) queries: QueryChecks,
@@ -159,6 +162,7 @@ impl Checks {
             pools: PoolChecks::default(),
             history: HistoryModel::default(),
             trail: AuditTrailChecks::default(),
+            elections: ElectionChecks::default(),
             routes: RouteModel::default(),
             keys: KeyChecks::default(),
             queries: QueryChecks::default(),
@@ -355,6 +359,8 @@ impl Checks {
         self.pools.after(&record, &outcome, &self.state);
         self.history.after(&record, &outcome, &self.state);
         self.trail.after(&record, &outcome, &self.state, &self.history);
+        let facts = TermFacts { term, is_first: self.chosen[0].0 == term, leaders: &self.leaders };
+        self.elections.after(&record.body, &facts, &self.state);
         assert!(
             record.body.min_version() <= self.state.enabled(),
             "record {index} needs a version that is not enabled"
@@ -574,6 +580,9 @@ impl Checks {
         {
             let is_kept = vote.term > message.term || (vote.term, vote.voted) == (message.term, message.to);
             assert!(is_kept, "{} votes for {} but has {vote:?} on disk", message.from, message.to);
+        }
+        if message.kind == TIMEOUT_NOW && !message.context.is_empty() {
+            assert!(self.state.enabled() >= Version::ELECTIONS, "a node of 0.6.0 would refuse {message:?}");
         }
         if message.kind == APPEND_RESPONSE {
             // The entries may have been durable, and replaced by a newer leader's before the acknowledgement is sent.

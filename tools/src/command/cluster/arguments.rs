@@ -6,6 +6,8 @@ use admin::settings::SettingFlags;
 use clap::{ArgGroup, Args, Subcommand};
 use proto::selftest::SELF_TEST_MS_MAX;
 
+use super::elections::ElectionsArguments;
+
 #[derive(Subcommand, Debug)]
 pub enum ClusterCommand {
     /// List the nodes: who votes, and which share of the receivers each serves
@@ -20,6 +22,8 @@ Examples:
         #[arg(long)]
         json: bool,
     },
+    /// List the last elections: when the leader changed, and why
+    Elections(ElectionsArguments),
     /// Show the cluster's settings, or change some
     Set(ClusterSetArguments),
     /// Show what would move if a node left, joined, or got another weight

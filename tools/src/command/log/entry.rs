@@ -4,12 +4,13 @@ use std::sync::LazyLock;
 
 use admin::keys::display::{self, rights};
 use admin::settings::named;
-use admin::text::details;
+use admin::text::{details, utc_time};
 use clap::ValueEnum;
 use inspect::log::{RecordError, record_of};
 use logic::group::log::{DecodedEntry, EntryKind, SegmentHeader};
 use proto::capacity::NodeCapacity;
 use proto::cluster_change::{ClusterSettings, SeatChange};
+use proto::elections::Election;
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{InboxId, InboxSeq};
 use proto::key_restrictions::{SignIn, SignInStep};
@@ -19,7 +20,7 @@ use proto::versions::{VersionRange, VersionReport};
 use serde_json::{Value, json};
 
 use super::{changes, history};
-use crate::output::routes;
+use crate::output::{elections, routes};
 
 /// The kind of an entry, with its name in the output and for `--kind`.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,8 +78,10 @@ pub enum RecordKind {
     Released,
     /// A node has the bytes of damaged images after all.
     Found,
-    /// A leader begins its timeline.
+    /// A leader begins its timeline, and says why it was elected.
     Timeline,
+    /// Each timeline, and the entry with which a new or upgraded cluster begins to list its elections.
+    Election,
     /// A node was removed.
     Removed,
     /// A node reported its version.
@@ -163,6 +166,7 @@ impl<'a> PrintableEntry<'a> {
                 RecordBody::Released(_) => RecordKind::Released,
                 RecordBody::Found(_) => RecordKind::Found,
                 RecordBody::Timeline { .. } => RecordKind::Timeline,
+                RecordBody::Elected { .. } => RecordKind::Election,
                 RecordBody::Removed { .. } => RecordKind::Removed,
             }),
         }
@@ -269,7 +273,10 @@ impl<'a> PrintableEntry<'a> {
                 let begins = if rejoin.is_some() { " begins with a new data directory" } else { "" };
                 format!("ring: {node} {incarnation}{begins} {}", if *up { "up" } else { "down" })
             }
-            RecordBody::ExpireSessions { idle_since_ms } => format!("expire sessions idle since {idle_since_ms} ms"),
+            RecordBody::ExpireSessions { idle_since_ms } => {
+                let idle_ms = record.time_ms.saturating_sub(*idle_since_ms);
+                format!("expire sessions idle for more than {}", utc_time::age(idle_ms))
+            }
             RecordBody::Probe { payload } => match VersionReport::decode(payload) {
                 Some(VersionReport { node, incarnation, versions: VersionRange { min_version, running } }) => {
                     format!("{node} {incarnation} runs version {running}, and none below {min_version}")
@@ -322,7 +329,11 @@ impl<'a> PrintableEntry<'a> {
             RecordBody::Found(copies) => {
                 format!("{} has found the bytes of {}", copies.holder.address, records(copies))
             }
-            RecordBody::Timeline { id, .. } => format!("{id:016x} begins"),
+            RecordBody::Timeline { id, election: Some(election), .. } => {
+                format!("{}; timeline {id:016x}", text_of_election(election))
+            }
+            RecordBody::Timeline { id, election: None, .. } => format!("leader and cause unknown; timeline {id:016x}"),
+            RecordBody::Elected { election } => format!("the list of elections begins: {}", text_of_election(election)),
             RecordBody::Released(copies) => {
                 format!("{} need not store the bytes of {}", copies.holder.address, records(copies))
             }
@@ -363,7 +374,7 @@ impl<'a> PrintableEntry<'a> {
                 format!("link {:?}: {action:?}, cluster {} at {}", link.name, link.cluster, link.addresses.join(","))
             }
         };
-        format!("{what}, at {} ms", record.wall_ms())
+        format!("{what}, at {}", utc_time::format(record.wall_ms()))
     }
 
     fn record_json(&self) -> Value {
@@ -418,7 +429,10 @@ impl<'a> PrintableEntry<'a> {
             RecordBody::Slow { node, incarnation, slow } => {
                 json!({ "node": node.0, "incarnation": incarnation.0, "slow": slow })
             }
-            RecordBody::Timeline { id, .. } => json!({ "timeline": format!("{id:016x}") }),
+            RecordBody::Timeline { id, election, .. } => {
+                json!({ "timeline": format!("{id:016x}"), "election": election.as_ref().map(elections::json_of) })
+            }
+            RecordBody::Elected { election } => json!({ "election": elections::json_of(election) }),
             RecordBody::Lost(HolderCopies { holder, records })
             | RecordBody::Found(HolderCopies { holder, records })
             | RecordBody::Copying(HolderCopies { holder, records })
@@ -469,6 +483,10 @@ impl<'a> PrintableEntry<'a> {
         };
         json!({ "time_ms": record.wall_ms(), "body": body })
     }
+}
+
+fn text_of_election(election: &Election) -> String {
+    format!("{} leads, cause: {}", election.leader, elections::text_of_cause(election.cause))
 }
 
 fn records(copies: &HolderCopies) -> String {

@@ -180,10 +180,14 @@ impl EntryFilter {
             }
             _ => None,
         };
-        (self.kinds.is_empty() || entry.kind().is_some_and(|kind| self.kinds.contains(&kind)))
+        (self.kinds.is_empty() || entry.kind().is_some_and(|kind| self.has_kind(kind)))
             && self.image.is_none_or(|wanted| image == Some(wanted))
             && self.since_ms.is_none_or(|since| time_ms.is_some_and(|time| time >= since))
             && self.until_ms.is_none_or(|until| time_ms.is_some_and(|time| time <= until))
+    }
+
+    fn has_kind(&self, kind: RecordKind) -> bool {
+        self.kinds.contains(&kind) || kind == RecordKind::Timeline && self.kinds.contains(&RecordKind::Election)
     }
 
     fn is_of_client(&mut self, record: Option<&Record>) -> bool {

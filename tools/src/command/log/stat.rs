@@ -9,6 +9,7 @@ use logic::group::log::EntryKind;
 use serde_json::{Value, json};
 
 use super::entry::PrintableEntry;
+use super::terms::TermStarts;
 use crate::terminal::table::Table;
 
 #[derive(Default)]
@@ -27,10 +28,12 @@ struct Stat {
     /// Indexes of the entries that count now; an entry replaces all from its index on.
     live: Vec<u64>,
     superseded: u64,
+    term_starts: TermStarts,
 }
 
 impl Stat {
     fn add(&mut self, entry: &PrintableEntry<'_>) {
+        self.term_starts.add(entry);
         let header = &entry.found.header;
         let found = entry.found;
         let count = self.kinds.entry(entry.kind_name()).or_default();
@@ -92,7 +95,7 @@ pub fn stat(segments: &[MappedSegment], is_json: bool) -> io::Result<()> {
                 "term_first": stat.terms.map(|(first, _)| first), "term_last": stat.terms.map(|(_, last)| last),
                 "round_first": stat.rounds.map(|(first, _)| first), "round_last": stat.rounds.map(|(_, last)| last),
                 "ready_bytes_mean": ready.map(|ready| ready.bytes as f64 / ready.entries as f64),
-                "bytes_per_ready": stat.per_ready(),
+                "bytes_per_ready": stat.per_ready(), "terms": stat.term_starts.json(),
             })
         );
     }
@@ -116,7 +119,8 @@ pub fn stat(segments: &[MappedSegment], is_json: bool) -> io::Result<()> {
         stat.bad
     )?;
     match stat.per_ready() {
-        Some(bytes) => writeln!(out, "{bytes:.0} bytes of log for each Ready record, everything counted"),
-        None => writeln!(out, "no Ready record"),
+        Some(bytes) => writeln!(out, "{bytes:.0} bytes of log for each Ready record, everything counted")?,
+        None => writeln!(out, "no Ready record")?,
     }
+    stat.term_starts.text().map_or(Ok(()), |terms| writeln!(out, "\n{terms}"))
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use proto::ids::NodeId;
 use raft::{Raft, RawNode, StateRole};
 
+use crate::group::consensus::election_causes::ElectionCauses;
 use crate::group::consensus::failover::FastFailover;
 use crate::group::consensus::latency::LatencySlack;
 use crate::group::consensus::leader_transfer::LeaderTransfer;
@@ -26,6 +27,7 @@ pub(super) struct Elections {
     pub latency: LatencySlack,
     pub failover: FastFailover,
     pub transfer: LeaderTransfer,
+    pub causes: ElectionCauses,
 }
 
 /// An election timeout. It is valid for one role in one term.
@@ -47,6 +49,7 @@ impl Elections {
             latency: LatencySlack::default(),
             failover: FastFailover::default(),
             transfer: LeaderTransfer::default(),
+            causes: ElectionCauses::new(config.node),
         }
     }
 

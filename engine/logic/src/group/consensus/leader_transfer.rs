@@ -7,9 +7,13 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use proto::elections::HandOverReason;
 use proto::ids::NodeId;
+use proto::peer::RaftMessage;
+use raft::eraftpb::MessageType;
 use raft::{Progress, ProgressState, Raft, StateRole};
 
+use crate::group::consensus::convert::kind_of;
 use crate::group::log::LogStore;
 use crate::io::limits::LEADER_TRANSFER_RETRY_TICKS;
 use crate::io::mutant::Mutant;
@@ -46,6 +50,10 @@ pub(super) struct LeaderTransfer {
     pub is_retiring: bool,
     /// This node is shutting down.
     pub is_shutting_down: bool,
+    /// The reason of the last attempt.
+    reason: Option<HandOverReason>,
+    /// Whether the transferee may be told the reason. A node of 0.6.0 would refuse the whole message.
+    pub tells_reason: bool,
 }
 
 impl LeaderTransfer {
@@ -72,15 +80,15 @@ impl LeaderTransfer {
     }
 
     /// Why another node should lead; `None` if this one is fit.
-    pub fn why_unfit(&self, log: &LogStore) -> Option<&'static str> {
+    pub fn why_unfit(&self, log: &LogStore) -> Option<HandOverReason> {
         if log.corruption().is_some() {
-            Some("its log is damaged on disk")
+            Some(HandOverReason::LogDamaged)
         } else if self.lacks_space(log) {
-            Some("its log has no room")
+            Some(HandOverReason::LogFull)
         } else if self.is_retiring {
-            Some("another node gets its vote")
+            Some(HandOverReason::Retiring)
         } else if self.is_shutting_down {
-            Some("it ends")
+            Some(HandOverReason::Shutdown)
         } else {
             None
         }
@@ -104,7 +112,7 @@ impl LeaderTransfer {
         if !is_in_step || self.slow_wait_ticks > 0 || !can_elect_another(raft, true) {
             return false;
         }
-        self.on_attempt(raft, transferee.0, "it does not reach all nodes");
+        self.on_attempt(raft, transferee.0, HandOverReason::PartlyCutOff);
         true
     }
 
@@ -124,7 +132,7 @@ impl LeaderTransfer {
         let unfit = self.why_unfit(log);
         let reason = match unfit {
             Some(reason) => reason,
-            None if is_slow && self.slow_wait_ticks == 0 => "it is slow",
+            None if is_slow && self.slow_wait_ticks == 0 => HandOverReason::Slow,
             None => return None,
         };
         if !is_serving || self.wait_ticks > 0 {
@@ -147,12 +155,35 @@ impl LeaderTransfer {
         Some(transferee)
     }
 
-    fn on_attempt(&mut self, raft: &Raft<LogStore>, transferee: u64, reason: &str) {
+    /// Gives the requests to take over among `messages` their reason, as a context of one byte.
+    pub fn stamp(&self, messages: &mut [RaftMessage]) {
+        let Some(reason) = self.reason else { return };
+        for message in messages {
+            if self.tells_reason && kind_of(message.kind) == Some(MessageType::MsgTimeoutNow) {
+                message.context = vec![reason.code()];
+            }
+        }
+    }
+
+    fn on_attempt(&mut self, raft: &Raft<LogStore>, transferee: u64, reason: HandOverReason) {
         // If nobody takes over, a slow leader serves better than one that keeps trying.
         self.slow_wait_ticks = LEADER_TRANSFER_RETRY_TICKS << self.attempts.min(DOUBLINGS_MAX);
         self.wait_ticks = LEADER_TRANSFER_RETRY_TICKS;
         self.attempts += 1;
+        self.reason = Some(reason);
+        let reason = text_of(reason);
         tracing::info!(node = %NodeId(raft.id), heir = transferee, reason, "handing leadership over");
+    }
+}
+
+fn text_of(reason: HandOverReason) -> &'static str {
+    match reason {
+        HandOverReason::Shutdown => "it ends",
+        HandOverReason::LogDamaged => "its log is damaged on disk",
+        HandOverReason::LogFull => "its log has no room",
+        HandOverReason::Retiring => "another node gets its vote",
+        HandOverReason::Slow => "it is slow",
+        HandOverReason::PartlyCutOff => "it does not reach all nodes",
     }
 }
 

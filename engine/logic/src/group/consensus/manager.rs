@@ -21,8 +21,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::codec::voters_in;
+use proto::elections::ElectionCause;
 use proto::ids::{LogIndex, NodeId, Term};
 use proto::peer::{PeerMessage, RaftEntry, RaftMessage};
+use proto::versions::Version;
 use raft::eraftpb::{ConfState, Entry, Message, MessageType};
 use raft::{GetEntriesContext, ProgressState, RawNode, StateRole};
 
@@ -173,6 +175,7 @@ impl RaftManager {
             self.observers.on_answer(from, message.commit.0);
         }
         self.elections.latency.on_message(&mut message, self.voters.current(), now);
+        self.elections.causes.on_message(&message, Term(self.raw.raft.term));
         let changes_voters = message.entries.iter().any(|entry| voters_in(&entry.data).is_some());
         let may_replace = !message.entries.is_empty() && self.voters.is_changing();
         let message = convert::from_wire(message).expect("its kind was checked");
@@ -243,6 +246,7 @@ impl RaftManager {
         if !was_leader {
             return;
         }
+        self.elections.causes.on_unreachable(node);
         if let Some((from, connection, request)) = self.elections.failover.take_early_pre_vote() {
             self.on_message(now, from, connection, request);
         }
@@ -439,6 +443,10 @@ impl RaftManager {
 
     /// Adopts the role that raft has after a step. Called after each step, so that no transition is missed.
     fn sync_role(&mut self) {
+        if let Some(leader) = self.leader() {
+            let raft = &self.raw.raft;
+            self.elections.causes.on_leader(leader, Term(raft.term), raft.raft_log.last_index() <= 1);
+        }
         let has_changed = self.router.sync(report::kind_of(self.raw.raft.state), self.leader());
         if has_changed {
             self.observers.request_beats(); // A new leader makes itself known at once.
@@ -477,6 +485,7 @@ impl RaftManager {
         outgoing::shorten_probes(&mut messages, is_in_step);
         let mut at_once = outgoing::prepare(messages);
         self.elections.latency.stamp(&mut at_once, now);
+        self.elections.transfer.stamp(&mut at_once);
         let mut promised = outgoing::prepare(ready.take_persisted_messages());
         if self.durability.is_vote_durable() {
             outgoing::send(self.notices.hold(at_once, is_in_step), effects);
@@ -602,6 +611,8 @@ impl RaftManager {
         self.disk = before.disk.restarted();
         self.elections.random = before.elections.random;
         self.inbound = before.inbound.restarted();
+        // The process has not restarted.
+        self.elections.causes = before.elections.causes;
     }
 }
 
@@ -680,6 +691,11 @@ impl RaftManager {
         {
             self.raw.transfer_leader(transferee.0);
         }
+    }
+
+    /// Sets the version that the cluster has enabled, and so what the other voters understand.
+    pub fn set_enabled(&mut self, enabled: Version) {
+        self.elections.transfer.tells_reason = enabled >= Version::ELECTIONS;
     }
 
     /// Replaces the set of slow nodes.
@@ -790,6 +806,11 @@ impl RaftManager {
             is_repairing: self.log_repair.is_some(),
             is_corrupt: self.log().corruption().is_some(),
         }
+    }
+
+    /// As leader: why there was an election.
+    pub fn election_cause(&self) -> ElectionCause {
+        self.elections.causes.cause_of(Term(self.raw.raft.term))
     }
 
     /// What was found at start, and what the node will do about it.

@@ -7,6 +7,7 @@
 //! | `elections`, `random` | when this node campaigns; its reproducible random numbers |
 //! | `latency`, `failover` | longer timeouts for distant voters; a quick election after the leader's process died |
 //! | `leader_transfer` | when a leader that is unfit or slow hands over, and to whom |
+//! | `election_causes` | why this node won an election |
 //! | `voter_set` | who votes |
 //! | `durability`, `disk_queue` | which message waits for which write; the disk operations in flight |
 //! | `commit_queue` | committed entries that wait to be applied |
@@ -22,6 +23,7 @@ mod commit_queue;
 mod convert;
 mod disk_queue;
 mod durability;
+mod election_causes;
 mod elections;
 mod failover;
 mod fan_out;

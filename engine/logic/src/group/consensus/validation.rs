@@ -303,7 +303,9 @@ fn check_attachments(message: &RaftMessage, kind: MessageType) -> Result<(), Inv
     let hands_over = kind == MessageType::MsgRequestVote && message.context == CAMPAIGN_TRANSFER;
     let beats = matches!(kind, MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse);
     let length = message.context.len();
-    require(length == 0 || hands_over || (beats && length <= CONTEXT_BYTES_MAX), || InvalidMessage::Context { length })
+    let is_reason = kind == MessageType::MsgTimeoutNow && length == 1;
+    let is_allowed = length == 0 || hands_over || is_reason || (beats && length <= CONTEXT_BYTES_MAX);
+    require(is_allowed, || InvalidMessage::Context { length })
 }
 
 /// At most one leader per term (Raft paper, section 5.2).

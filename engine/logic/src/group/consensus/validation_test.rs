@@ -339,7 +339,11 @@ fn request_to_take_over_is_accepted_from_a_leader() {
         }
     }
     let good = || message(MessageType::MsgTimeoutNow);
-    refuse(RaftSituation::Follower, good(), |m| m.context = vec![1], "Context", false);
+    // One byte is the reason of the hand-over.
+    let with_reason = RaftMessage { context: vec![1], ..good() };
+    assert_eq!(stage(RaftSituation::Follower).check(&with_reason, PEER), Ok(()));
+    assert!(!stage(RaftSituation::Follower).panics(with_reason));
+    refuse(RaftSituation::Follower, good(), |m| m.context = vec![1, 1], "Context", false);
 }
 
 #[test]

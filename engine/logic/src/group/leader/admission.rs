@@ -646,17 +646,17 @@ impl Proposer {
         let change = match body {
             RecordBody::RingChange { rejoin: Some(_), .. } => Some(ExclusiveChange::Incarnation),
             RecordBody::Enable { .. } => Some(ExclusiveChange::Version),
-            RecordBody::Timeline { .. } => Some(ExclusiveChange::Timeline),
+            RecordBody::Timeline { .. } | RecordBody::Elected { .. } => Some(ExclusiveChange::Timeline),
             RecordBody::Leave { .. } => Some(ExclusiveChange::Removal),
             _ => None,
         };
         self.due.push((ProposalWaiter { origin: asker, key, change, ..ProposalWaiter::default() }, body));
     }
 
-    /// Proposes a timeline before all other records of this turn, unless one is under way.
-    pub fn begin_timeline(&mut self, id: u64, directory: u64) {
+    /// Proposes a `Timeline` or `Elected` before all other records of this turn, unless one of them is under way.
+    pub fn begin_term(&mut self, record: RecordBody) {
         if self.waiters().all(|waiter| waiter.change != Some(ExclusiveChange::Timeline)) {
-            self.propose(None, RecordBody::Timeline { id, directory });
+            self.propose(None, record);
             self.due.rotate_right(1);
         }
     }
@@ -1008,6 +1008,7 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         | RecordBody::Lost(_)
         | RecordBody::Found(_)
         | RecordBody::Timeline { .. }
+        | RecordBody::Elected { .. }
         | RecordBody::Copied(_)
         | RecordBody::Replaced(..)
         | RecordBody::Gone { .. }

@@ -47,11 +47,12 @@ use std::time::Duration;
 use proto::checksum::crc64;
 use proto::cluster_change::LeaveMode;
 use proto::codec::{Encoder, encode_record_with};
-use proto::ids::{CoreAddress, Incarnation, LogIndex, NodeId, Term};
+use proto::elections::Election;
+use proto::ids::{CoreAddress, Incarnation, LogIndex, NodeId};
 use proto::peer::{self, PeerMessage};
 use proto::record::{Record, RecordBody};
 use proto::ring::Member;
-use proto::time::{LogTime, Timestamp};
+use proto::time::{LogTime, Timestamp, WallTime};
 use proto::versions::Version;
 
 use self::admission::Proposer;
@@ -90,6 +91,8 @@ struct Leadership {
     since: Timestamp,
     /// `since` in log time.
     log_time_then: LogTime,
+    /// `since` by the wall clock.
+    wall_time_then: WallTime,
     /// A genesis was proposed.
     is_founded: bool,
     // Where the search for superfluous holders continues, and whether it has found any since it began at record 0.
@@ -107,8 +110,13 @@ impl LeaderDuties {
         if is_serving && self.leadership.is_none() {
             let since = now.mono;
             let log_time_then = self.log_time(state, now);
-            self.leadership =
-                Some(Leadership { since, log_time_then, release_cursor: Some(LogIndex(0)), ..Leadership::default() });
+            self.leadership = Some(Leadership {
+                since,
+                log_time_then,
+                wall_time_then: now.wall,
+                release_cursor: Some(LogIndex(0)),
+                ..Leadership::default()
+            });
             self.proposer.fence.begin(state.applied());
             self.proposer.activity.begin(state);
         } else if !is_serving && self.leadership.take().is_some() && !Mutant::AnswerByIndex.is_planted() {
@@ -130,13 +138,27 @@ impl LeaderDuties {
         }
     }
 
-    /// Begins this term's timeline before its other records, and again if a full log has refused it. This node must
-    /// serve.
-    pub fn begin_timeline(&mut self, state: &State, term: Term, now: Now, entropy: u64, directory: u64) {
-        self.update_leadership(state, true, now);
+    /// Begins this term's timeline before its other records, and again if a full log has refused it. Also sees to it
+    /// that the state has this term's election. This node must serve.
+    pub fn begin_term(
+        &mut self,
+        cx: &Context<'_>,
+        state: &State,
+        manager: &RaftManager,
+        config: &ShardConfig,
+        directory: u64,
+    ) {
+        self.update_leadership(state, true, cx.now);
+        let term = manager.status().term;
+        let time_ms = self.leadership.as_ref().expect("it was noted above").wall_time_then.as_millis();
+        let election = Election { term, leader: cx.me.node, time_ms, cause: manager.election_cause() };
         if !state.timelines().is_open() {
-            let id = crc64([entropy, term.0, now.wall.as_millis()].map(u64::to_le_bytes).as_flattened()).max(1);
-            self.proposer.begin_timeline(id, directory);
+            let entropy = [config.entropy[1], term.0, cx.now.wall.as_millis()];
+            let id = crc64(entropy.map(u64::to_le_bytes).as_flattened()).max(1);
+            let election = if config.version >= Version::ELECTIONS { Some(election) } else { None };
+            self.proposer.begin_term(RecordBody::Timeline { id, directory, election });
+        } else if state.enabled() >= Version::ELECTIONS && state.elections().ends_before(term) {
+            self.proposer.begin_term(RecordBody::Elected { election });
         }
     }
 

@@ -297,6 +297,9 @@ impl Queries {
                 let timelines = if is_whole { all.collect() } else { all.rev().take(1).collect() };
                 requester.reply(cx, ClientReply::Timelines { request, timelines, applied: state.applied() });
             }
+            ClientRequest::Elections { request } => {
+                requester.reply(cx, ClientReply::Elections { request, elections: state.elections().all().collect() });
+            }
             ClientRequest::Missing { request, after, .. } => {
                 let objects = state.images().lost_after(after);
                 requester.reply(cx, ClientReply::Missing { request, objects, unconfirmed: state.unconfirmed_losses() });

@@ -8,10 +8,12 @@
 //! | `budget` | how much memory the state counts as using |
 //! | `placement` | whether an image's holders are enough, and which one a new copy replaces |
 //! | `checksum_chain` | the checksum by which nodes notice that their logs differ |
+//! | `elections` | which elections are remembered |
 //! | `timelines` | which leader wrote which entries, so that a restore from a backup is detected |
 
 mod budget;
 mod checksum_chain;
+mod elections;
 mod members;
 mod placement;
 mod timelines;
@@ -32,6 +34,7 @@ use proto::versions::{Version, VersionRange, VersionReport};
 
 pub(crate) use self::budget::{ItemCounts, retained_images_max};
 pub use self::checksum_chain::{ChecksumChain, LogMatch};
+pub use self::elections::ElectionList;
 use self::members::Comeback;
 pub use self::members::MemberTable;
 pub(crate) use self::placement::{CopyPlacement, Deficit};

@@ -162,6 +162,7 @@ impl State {
             chain: self.checksum_chain.last(),
             checkpoints: self.checksum_chain.checkpoints().to_vec(),
             timelines: self.timelines.all().collect(),
+            elections: self.elections.all().collect(),
             directory: self.timelines.directory(),
             restored: self.timelines.restored(),
             is_paged: false,

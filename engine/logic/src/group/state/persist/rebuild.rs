@@ -20,7 +20,9 @@ use super::frozen::PageId;
 use super::rebuild_pages::PagedBuilder;
 use crate::group::state::State;
 use crate::group::state::audit_trail::AuditTrail;
-use crate::group::state::cluster::{ChecksumChain, ClusterConfig, ClusterState, MemberTable, TimelineList, Versions};
+use crate::group::state::cluster::{
+    ChecksumChain, ClusterConfig, ClusterState, ElectionList, MemberTable, TimelineList, Versions,
+};
 use crate::group::state::history::Archives;
 use crate::group::state::images::{Descriptions, ImageEntry, ReceiverInboxes};
 use crate::group::state::routing::LinkTable;
@@ -175,6 +177,7 @@ impl StateBuilder {
             forgotten_ms,
             archives,
             highest_deleted,
+            elections,
         } = head;
         let own = self.own.take();
         if is_paged {
@@ -203,6 +206,7 @@ impl StateBuilder {
         state.links = LinkTable::restore(links);
         state.checksum_chain = ChecksumChain::restore(self.upto, chain, checkpoints);
         state.timelines = TimelineList::restore(timelines, directory, restored);
+        state.elections = ElectionList::restore(elections);
         state.audit_trail = AuditTrail::restore(forgotten, forgotten_ms);
         state.log_time = log_time;
         state.wall_time = WallTime::from_millis(wall_ms);

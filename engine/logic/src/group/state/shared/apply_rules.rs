@@ -60,6 +60,8 @@ pub enum ApplyRule {
     OutputContents,
     /// A snapshot does not tell which images may have been deleted unreceived.
     HighestDeleted,
+    /// The election in a timeline's record is not remembered.
+    Elections,
 }
 
 impl ApplyRule {
@@ -94,6 +96,7 @@ impl ApplyRule {
             | Self::OversizedImagesSkipHistory
             | Self::MemberAudit => Version(10),
             Self::OutputContents | Self::HighestDeleted => Version(14),
+            Self::Elections => Version::ELECTIONS,
         }
     }
 }

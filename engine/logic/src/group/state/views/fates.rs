@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proto::description::{Description, Details};
 use proto::grants::Grant;
 use proto::history::ERASED_TYPE;
-use proto::ids::{InboxId, LogIndex};
+use proto::ids::{InboxId, LogIndex, NodeId};
 use proto::links::{inbox_for, is_outbox, is_remote};
 use proto::pools::PoolStage;
 use proto::query::{Fate, FoundImage, RELATED_MAX, Whereabouts};
@@ -95,11 +95,21 @@ pub(super) fn found_image(
     found.description = shown_description(state, record, &entry, stored.clone());
     found.accepted_ms = u64::from(entry.accepted_s) * 1000;
     found.is_damaged = owner.holders.complete.is_empty();
+    found.holders = Some(holding_nodes(state, &owner));
     found.is_erased = owner.is_erased;
     found.input = entry.input;
     found.results = state.images.results_of(record).take(RELATED_MAX).collect();
     found.forwards = state.images.forwards_of(record).take(RELATED_MAX).collect();
     Some(found)
+}
+
+/// The nodes that have all bytes, ascending. Those that are gone, or have lost their directory, do not count.
+fn holding_nodes(state: &State, owner: &ImageEntry) -> Vec<NodeId> {
+    let living = owner.holders.complete.iter().filter(|holder| state.members().is_living(holder));
+    let mut nodes = Vec::from_iter(living.map(|holder| holder.address.node));
+    nodes.sort_unstable();
+    nodes.dedup();
+    nodes
 }
 
 fn locate(state: &State, inbox: InboxId, record: LogIndex, entry: &ImageEntry) -> Option<Whereabouts> {
