@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use cluster::files::files;
 use cluster::wait::until;
 use cluster::{Cluster, Ledger, NodeProcess, Problem, json_lines};
 use heliograph::{Receipt, Routing, Sender};
+use proto::codec::decode_record;
 use proto::ids::ImageId;
-use serde_json::Value;
+use proto::record::RecordBody;
+use serde_json::{Value, json};
 
 use crate::setup::{HELIO, TIMEOUT, cluster, helio, receive_and_check, register, send, three_nodes, wait_settled};
 
@@ -77,7 +79,7 @@ fn a_dump_shows_what_was_asked_for() {
     assert_eq!(names("camera"), ["first.png", "second.png"]);
     assert_eq!(names("nobody"), [""; 0]);
     let path = data(&cluster, 1);
-    is_usage_error(&["log", "dump", &path, "--since", "noon"], "2026-11-22T18:00:00Z");
+    is_usage_error(&["log", "dump", &path, "--since", "noon"], "'2h ago'");
     is_usage_error(&["log", "dump", &path, "--index", "9..3"], "ends before it begins");
     cluster.check_alive().unwrap();
 }
@@ -293,8 +295,13 @@ fn an_image_is_traced_from_its_session_to_its_end() {
         let directory = &traced["directories"][node as usize - 1];
         assert_eq!((&directory["node"], &directory["lacks"]), (&node.into(), &Value::Array(Vec::new())), "{traced:#}");
         assert_eq!(directory["cores"][0]["bytes"], length, "{traced:#}");
-        check_chunks(&directory["cores"][0]["chunks"]);
+        assert!(chunks_by_dd(&directory["cores"][0]["chunks"]) == *ledger.sent()[1].bytes, "{traced:#}");
     }
+    let holders = BTreeSet::from_iter(receipt.holders.iter().map(|holder| holder.address.node.0));
+    assert_eq!(json_lines(&cluster.helio(&format!("where {image} --json")).ok().stdout)[0]["holders"], json!(holders));
+    let names = Vec::from_iter(holders.iter().map(|node| format!("n{node}"))).join(" ");
+    let said = cluster.helio(&format!("where {image}")).ok().stdout;
+    assert!(said.contains(&format!("\n  stored on {names}\n")), "{said}");
 
     receive_and_check(&cluster, &ledger, "gallery");
     // The cluster writes another record, which shows that the acknowledgement is committed.
@@ -317,13 +324,18 @@ fn an_image_is_traced_from_its_session_to_its_end() {
     helio("", &["trace", &image, "--data", &folder]).fails(10, "name one, or a copy");
 }
 
-/// Checks that each chunk lies where the trace says, with its slot in front.
-fn check_chunks(chunks: &Value) {
-    for chunk in chunks.as_array().unwrap() {
-        let bytes = fs::read(chunk["file"].as_str().unwrap()).unwrap();
-        let at = chunk["offset"].as_u64().unwrap() as usize;
-        assert_eq!(&bytes[at..at + 4], b"SLT2", "{chunk}");
-    }
+/// The bytes at the places that a trace gives for these chunks.
+fn chunks_by_dd(chunks: &Value) -> Vec<u8> {
+    let read = |chunk: &Value| dd(&chunk["file"], chunk["offset"].as_u64().unwrap(), &chunk["bytes"]);
+    chunks.as_array().unwrap().iter().flat_map(read).collect()
+}
+
+/// Reads a part of a file as the manual does.
+fn dd(file: &Value, offset: u64, bytes: &Value) -> Vec<u8> {
+    let place = [format!("if={}", file.as_str().unwrap()), format!("skip={offset}"), format!("count={bytes}")];
+    let output = Command::new("dd").args(place).arg("iflag=skip_bytes,count_bytes").output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    output.stdout
 }
 
 /// Overwrites the record in the log of node 1: the trace takes it from the others, and says what node 1 lacks.
@@ -345,6 +357,61 @@ fn a_damaged_log_says_what_it_lacks(cluster: &Cluster, image: &str, index: u64, 
     assert!(alone.contains(&format!("entry {index} is in none of the logs")), "{alone}");
     let shown = dump(cluster, &["--index", "1"]);
     assert!(shown.iter().any(|entry| entry["bad"].is_string()), "damage is always shown: {shown:?}");
+}
+
+#[test]
+fn log_commands_take_the_same_paths_and_times_and_print_offsets_for_dd() {
+    let mut cluster = cluster();
+    register(&cluster, &["gallery"]);
+    let image = send(&cluster.camera(Routing::Home), &mut Ledger::new(), "cat.png", &["gallery"], 5000).image;
+    wait_settled(&mut cluster);
+    cluster.stop_all().unwrap();
+    let data = data(&cluster, 1);
+    let log = format!("{data}/log");
+    let all = Vec::from_iter(files(Path::new(&log)).iter().map(|path| path.to_str().unwrap().to_owned()));
+    let all = Vec::from_iter(all.iter().map(String::as_str));
+    let segments = Vec::from_iter(all.iter().copied().filter(|path| path.ends_with(".seg")));
+    assert!(segments.len() > 1 && all.len() > segments.len(), "{all:?}");
+    let image = image.to_string();
+    for command in
+        [&["log", "dump"][..], &["log", "stat"], &["log", "verify"], &["log", "repair"], &["trace", &image, "--data"]]
+    {
+        let run = |paths: &[&str]| helio("", &[command, paths].concat()).ok().stdout;
+        let expected = run(&[&data]);
+        for paths in [&[log.as_str()][..], &segments, &all] {
+            assert_eq!(run(paths), expected, "{command:?} {paths:?}");
+        }
+    }
+    let copy = cluster.folder().join("copy.seg");
+    let first = format!("{log}/0000000000000001.seg");
+    fs::copy(&first, &copy).unwrap();
+    let copy = copy.to_str().unwrap();
+    for command in ["dump", "stat", "verify", "repair"] {
+        helio("", &["log", command, &first]).ok();
+        is_usage_error(&["log", command, &first, copy], "name one directory");
+        helio("", &["log", command, &first, &format!("{log}/absent.seg")]).fails(10, "does not exist");
+    }
+    helio("", &["log", "repair", copy, "--yes"]).fails(10, "name the data directory");
+
+    assert_eq!(dump(&cluster, &["--since", "2h ago", "--kind", "register"]).len(), 1);
+    assert!(dump(&cluster, &["--until", "yesterday 23:00"]).is_empty());
+    is_usage_error(&["log", "dump", &data, "--since", "1h ago", "--until", "2h ago"], "swap them");
+
+    // An entry has a header of 64 bytes before its record.
+    let entry = &dump(&cluster, &["--kind", "register"])[0];
+    let offset = entry["offset"].as_u64().unwrap();
+    let record = dd(&entry["file"], offset + 64, &entry["payload_bytes"]);
+    assert!(matches!(decode_record(&record).unwrap().body, RecordBody::Register { name, .. } if name == "gallery"));
+    let text = helio("", &["log", "dump", &data, "--kind", "register"]).ok().stdout;
+    assert!(text.starts_with(&format!("{first}: ")) && text.contains(&format!(" {offset}  term")), "{text}");
+    File::options().write(true).open(&first).unwrap().write_all_at(b"oops", offset).unwrap();
+    let text = helio("", &["log", "verify", &log]).stdout;
+    assert!(text.contains(&format!("damaged at {first} offset {offset}: ")), "{text}");
+    let report: Value = helio("", &["log", "verify", &log, "--json"]).stdout.parse().unwrap();
+    let segment = &report["segments"][0];
+    assert_eq!(dd(&segment["file"], segment["damaged"][0]["offset"].as_u64().unwrap(), &json!(4)), b"oops");
+    let bad = dump(&cluster, &[]).into_iter().find(|entry| entry["bad"].is_string()).unwrap();
+    assert_eq!(dd(&bad["file"], bad["offset"].as_u64().unwrap(), &json!(4)), b"oops");
 }
 
 #[test]

@@ -73,7 +73,7 @@ impl OldNode {
         if in_backup {
             file = file.replace("node1-drive2", "backup/disk2").replace("node1", "backup/node");
         }
-        change_byte(&self.cluster.folder().join(file), chunk["offset"].as_u64().unwrap() + 600, |byte| !byte);
+        change_byte(&self.cluster.folder().join(file), chunk["offset"].as_u64().unwrap(), |byte| !byte);
     }
 }
 

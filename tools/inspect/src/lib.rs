@@ -25,6 +25,7 @@ mod directory;
 mod error;
 pub mod format1;
 pub mod log;
+mod log_paths;
 pub mod salvage;
 pub mod snapshot;
 pub mod trace;
@@ -32,3 +33,4 @@ pub mod verify;
 
 pub use directory::data_dir_at;
 pub use error::{Error, FileFault, on_warning};
+pub use log_paths::{data_dir_of, one_data_dir};

@@ -13,7 +13,7 @@ mod terms;
 mod verify;
 
 use std::io::{self, BufWriter};
-use std::path::Path;
+use std::path::PathBuf;
 
 use inspect::log::segments::LogFolder;
 
@@ -25,18 +25,21 @@ use crate::terminal::exit::{Failure, printed};
 
 /// Dump, stat, verify or repair.
 pub fn run(command: &LogCommand) -> Result<(), Failure> {
+    if let LogCommand::Dump(arguments) = command {
+        arguments.filter.check()?;
+    }
     match command {
         LogCommand::Verify(arguments) => verify::run(arguments),
         LogCommand::Repair(arguments) => repair::run(arguments),
         LogCommand::Dump(arguments) if arguments.follow => follow::run(arguments),
-        LogCommand::Dump(arguments) => show(&arguments.path, |log| dump(log, arguments)),
-        LogCommand::Stat(arguments) => show(&arguments.path, |log| stat::stat(&log.segments, arguments.json)),
+        LogCommand::Dump(arguments) => show(&arguments.log.paths, |log| dump(log, arguments)),
+        LogCommand::Stat(arguments) => show(&arguments.log.paths, |log| stat::stat(&log.segments, arguments.json)),
     }
 }
 
 /// Prints a log with `print`. The warnings come last, so that they do not scroll away.
-fn show(path: &Path, print: impl FnOnce(&mut LogFolder) -> io::Result<()>) -> Result<(), Failure> {
-    let mut log = LogFolder::from_path(path)?;
+fn show(paths: &[PathBuf], print: impl FnOnce(&mut LogFolder) -> io::Result<()>) -> Result<(), Failure> {
+    let mut log = LogFolder::from_paths(paths)?;
     printed(print(&mut log))?;
     for fault in &log.faults {
         fault.warn();

@@ -44,7 +44,7 @@ pub struct SnapshotArguments {
 /// Inspects a file, or all of a data directory.
 pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
     let SnapshotCommand::Inspect(arguments) = command;
-    let (files, of_directory) = files(&arguments.path)?;
+    let (files, of_directory) = files(&inspect::data_dir_of(&arguments.path))?;
     let mut reader = SnapshotReader::default();
     let reports = Vec::from_iter(files.iter().filter_map(|path| SnapshotReport::at(&reader.read(path)?)));
     printed(if arguments.json { print_json(&reports) } else { print(&reports) })?;

@@ -36,7 +36,7 @@ pub fn run(arguments: &TraceArguments) -> Result<(), Failure> {
         format!(
             "{}: in none of the {} data directories, whose logs have {entries}{snapshots}: check the id, or add those of further nodes",
             arguments.image,
-            arguments.data.len()
+            report.directories.len()
         ),
     ))
 }

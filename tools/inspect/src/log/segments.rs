@@ -36,25 +36,40 @@ pub struct LogFolder {
 }
 
 impl LogFolder {
+    /// Reads a data directory, a folder of segments, or some segments of one folder. There must be at least one path.
+    pub fn from_paths(paths: &[PathBuf]) -> Result<LogFolder, Error> {
+        if let [path] = paths {
+            return LogFolder::from_path(path);
+        }
+        let folder = folder_with(&paths[0]);
+        let mut files = BTreeSet::new();
+        for path in paths {
+            let is_folder = fs::metadata(path).map_err(|error| unreadable(path, &error))?.is_dir();
+            if is_folder || folder_with(path).canonicalize().ok() != folder.canonicalize().ok() {
+                return Err(several_logs(path));
+            }
+            // A shell's `log/*` names these, too.
+            if path.ends_with("rounds") || !is_current(path) {
+                continue;
+            }
+            // A segment with a damaged header is reported later, and does not hide the others.
+            if !has_extension(path, "seg") {
+                check_segment(path)?;
+            }
+            files.extend(path.file_name().map(|name| paths[0].with_file_name(name)));
+        }
+        LogFolder::read(&folder, Some(Vec::from_iter(files))).unless_empty(&folder)
+    }
+
     /// Reads a segment, a folder of them, or a data directory.
     pub fn from_path(path: &Path) -> Result<LogFolder, Error> {
         if !path.is_dir() {
-            let header =
-                SegmentMap::open(path).and_then(|map| map.touch(0, map.len()).map(|()| SegmentHeader::decode(&map)));
-            header.map_err(|error| unreadable(path, &error))?.map_err(|error| {
-                failure(path, &format!("is not a log segment ({error}): name a segment, or the data directory"))
-            })?;
-            return Ok(LogFolder::read(&folder_with(path), Some(path)));
+            check_segment(path)?;
+            return Ok(LogFolder::read(&folder_with(path), Some(vec![path.to_owned()])));
         }
         let (folder, error) = part_of(path, "log")?;
         fs::read_dir(&folder).map_err(|error| unreadable(&folder, &error))?;
-        let mut log = LogFolder::from_folder(&folder);
-        if log.segments.is_empty() {
-            for fault in &log.faults {
-                fault.warn();
-            }
-            return Err(no_segment(path));
-        }
+        let mut log = LogFolder::from_folder(&folder).unless_empty(path)?;
         log.error = log.error.or(error);
         Ok(log)
     }
@@ -72,14 +87,25 @@ impl LogFolder {
             .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(Vec::new()) } else { Err(error) })
     }
 
-    fn read(folder: &Path, only: Option<&Path>) -> LogFolder {
+    fn unless_empty(self, named: &Path) -> Result<LogFolder, Error> {
+        if !self.segments.is_empty() {
+            return Ok(self);
+        }
+        for fault in &self.faults {
+            fault.warn();
+        }
+        Err(no_segment(named))
+    }
+
+    fn read(folder: &Path, only: Option<Vec<PathBuf>>) -> LogFolder {
         let mut log = LogFolder { folder: folder.to_owned(), is_live: is_live(folder), ..LogFolder::default() };
         // Read the ring of rounds first, so that the segments have all that it proves.
         let ring_path = folder.join("rounds");
         let ring = SegmentMap::open(&ring_path).and_then(|map| map.touch(0, map.len()).map(|()| map.to_vec()));
         let age = fs::metadata(&ring_path).ok().and_then(|found| found.modified().ok()?.elapsed().ok());
         let is_busy = log.is_live && age.is_none_or(|age| age < QUIET);
-        let files = only.map_or_else(|| log.list(), |file| vec![file.to_owned()]);
+        let is_chosen = only.is_some();
+        let files = only.unwrap_or_else(|| log.list());
         for file in &files {
             log.open(file);
         }
@@ -103,12 +129,12 @@ impl LogFolder {
             return log;
         }
         // Copies of some segments need not be a whole log.
-        let is_whole = only.is_none() && folder.join("../HELIOGRAPH").exists();
+        let is_whole = !is_chosen && folder.join("../HELIOGRAPH").exists();
         if is_whole {
             log.check_ring(ring_path, &ring, newest);
             log.check_beginning();
         }
-        log.check_sequence(&files, if is_whole { last_needed } else { 0 });
+        log.check_sequence(&files, if is_whole { last_needed } else { 0 }, is_chosen);
         log
     }
 
@@ -116,8 +142,7 @@ impl LogFolder {
         let listed = fs::read_dir(&self.folder).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
         let mut files: Vec<PathBuf> =
             listed.map_err(|error| self.faults.push(FileFault::unreadable(&self.folder, &error))).unwrap_or_default();
-        // These have only old entries.
-        files.retain(|path| !path.ends_with("spare") && !has_extension(path, "new"));
+        files.retain(|path| is_current(path));
         files.sort();
         files
     }
@@ -220,7 +245,7 @@ impl LogFolder {
         }
     }
 
-    fn check_sequence(&mut self, files: &[PathBuf], last_needed: u64) {
+    fn check_sequence(&mut self, files: &[PathBuf], last_needed: u64, is_chosen: bool) {
         let named = files.iter().filter(|path| has_extension(path, "seg")).filter_map(|path| number_of(path));
         let mut present: BTreeSet<u64> =
             named.chain(self.segments.iter().map(|segment| segment.header.segment.0)).collect();
@@ -230,6 +255,8 @@ impl LogFolder {
         for (before, after) in present.iter().zip(present.iter().skip(1)) {
             let text = match after - before {
                 1 => continue,
+                // The user has left it out.
+                _ if is_chosen && self.path_of(before + 1).exists() => continue,
                 2 => "is missing".to_owned(),
                 _ => format!("is missing, and so are the segments up to {}", after - 1),
             };
@@ -237,9 +264,24 @@ impl LogFolder {
         }
     }
 
-    fn path_of(&self, segment: u64) -> PathBuf {
+    /// The file in which a node keeps that segment.
+    pub(crate) fn path_of(&self, segment: u64) -> PathBuf {
         self.folder.join(format!("{segment:016}.seg"))
     }
+}
+
+/// Fails unless the file can be read, and has the header of a segment.
+fn check_segment(path: &Path) -> Result<(), Error> {
+    let header = SegmentMap::open(path).and_then(|map| map.touch(0, map.len()).map(|()| SegmentHeader::decode(&map)));
+    header.map_err(|error| unreadable(path, &error))?.map_err(|error| {
+        failure(path, &format!("is not a log segment ({error}): name a segment, or the data directory"))
+    })?;
+    Ok(())
+}
+
+/// Whether a file may be a part of the log. The others have only old entries.
+fn is_current(path: &Path) -> bool {
+    !path.ends_with("spare") && !has_extension(path, "new")
 }
 
 fn has_extension(path: &Path, extension: &str) -> bool {
@@ -249,6 +291,11 @@ fn has_extension(path: &Path, extension: &str) -> bool {
 /// The failure if `path` has no segment.
 pub fn no_segment(path: &Path) -> Error {
     failure(path, "has no log segment: name a segment, a directory of them, or a data directory")
+}
+
+/// The failure if `path` does not go with the paths before it.
+pub(crate) fn several_logs(path: &Path) -> Error {
+    Error::Usage(format!("{}: name one directory at a time, or segments that lie in one directory", path.display()))
 }
 
 /// The failure if `path` cannot be read.

@@ -17,6 +17,7 @@ use self::merge::{IndexRanges, MergeInput, merge};
 use self::snapshots::SnapshotQueue;
 use self::source::TraceSource;
 use crate::error::Error;
+use crate::log_paths::data_dir_of;
 
 /// The result of `trace`.
 pub struct TraceReport {
@@ -52,8 +53,15 @@ impl TraceReport {
     }
 }
 
-/// What these directories of one cluster know of an image. `drives` are the further ones of a single directory.
-pub fn trace(directories: &[PathBuf], drives: &[PathBuf], image: ImageId) -> Result<TraceReport, Error> {
+/// What the data directories at `paths`, of one cluster, know of an image. A directory's log, or segments of it, stand
+/// for all of it. `drives` are the further ones of a single directory.
+pub fn trace(paths: &[PathBuf], drives: &[PathBuf], image: ImageId) -> Result<TraceReport, Error> {
+    let mut directories = Vec::new();
+    for directory in paths.iter().map(|path| data_dir_of(path)) {
+        if !directories.contains(&directory) {
+            directories.push(directory);
+        }
+    }
     if directories.len() > 1 && !drives.is_empty() {
         return Err(Error::Usage("--drive goes with one data directory: trace each backup alone".to_owned()));
     }
@@ -61,7 +69,7 @@ pub fn trace(directories: &[PathBuf], drives: &[PathBuf], image: ImageId) -> Res
     let mut trace = ImageTrace::new(image);
     let mut sources = Vec::new();
     let mut unread = Vec::new();
-    for path in directories {
+    for path in &directories {
         match TraceSource::read(path, drives, image, &mut trace.names) {
             Ok(source) => sources.push(source),
             Err(error) => unread.push(error),

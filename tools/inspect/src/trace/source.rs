@@ -4,14 +4,13 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use disk::chunk_files::payload_offset;
 use disk::{ChunkFiles, DataDirView, DirError};
 use logic::group::log::{EntryKind, SnapshotId};
 use logic::group::snapshot::describe;
 use logic::group::state::State;
-use logic::image::store::layout::DATA_OFFSET;
 use logic::image::store::slot::Slot;
 use proto::ids::{ClusterId, CoreId, ImageId, LogIndex, NodeId};
-use proto::limits::BLOCK_BYTES;
 use proto::record::Record;
 
 use crate::chunks;
@@ -45,7 +44,7 @@ pub struct TracedChunk {
     pub number: u32,
     pub bytes: u32,
     pub file: PathBuf,
-    /// The offset of the extent in the file: the chunk's header sector, then its payload.
+    /// Where the image's bytes begin in the file. The chunk's header is the sector before.
     pub offset: u64,
 }
 
@@ -179,8 +178,7 @@ impl TraceSource {
 }
 
 fn chunk(slot: &Slot, file: &Path) -> TracedChunk {
-    let offset = DATA_OFFSET + u64::from(slot.extent.block) * BLOCK_BYTES as u64;
-    TracedChunk { number: slot.chunk, bytes: slot.length, file: file.to_owned(), offset }
+    TracedChunk { number: slot.chunk, bytes: slot.length, file: file.to_owned(), offset: payload_offset(slot) }
 }
 
 impl CoreChunks {

@@ -30,6 +30,7 @@ pub struct GroupReport {
 
 pub struct SegmentCheck {
     pub segment: u64,
+    pub path: PathBuf,
     /// What is wrong with its header.
     pub header: Option<String>,
     pub entries: u64,
@@ -61,11 +62,13 @@ impl GroupReport {
     pub(super) fn read(path: &Path, mut forecast: DirForecast) -> GroupReport {
         let log = LogFolder::from_folder(&path.join("log"));
         let segments = match forecast.log.take() {
-            Some(judged) => judged.segments().iter().map(|(id, bytes)| SegmentCheck::new(id.0, bytes)).collect(),
+            Some(judged) => {
+                judged.segments().iter().map(|(id, bytes)| SegmentCheck::new(id.0, log.path_of(id.0), bytes)).collect()
+            }
             None => log
                 .segments
                 .iter()
-                .map(|segment| SegmentCheck::new(segment.header.segment.0, segment.bytes()))
+                .map(|segment| SegmentCheck::new(segment.header.segment.0, segment.path.clone(), segment.bytes()))
                 .collect(),
         };
         let mut faults = log.faults.clone();
@@ -147,9 +150,10 @@ impl SegmentCheck {
         self.header.is_none() && self.damaged.is_empty()
     }
 
-    fn new(segment: u64, bytes: &[u8]) -> SegmentCheck {
+    fn new(segment: u64, path: PathBuf, bytes: &[u8]) -> SegmentCheck {
         let mut report = SegmentCheck {
             segment,
+            path,
             header: None,
             entries: 0,
             first: None,

@@ -10,7 +10,7 @@ use super::filter::FilterArguments;
 pub enum LogCommand {
     /// Print the log's entries, or those that match filters
     Dump(Box<DumpArguments>),
-    /// Count the log's entries and bytes by kind, and show its indexes and flush rounds
+    /// Count the log's entries and bytes by kind, and show its indexes, flush rounds and leaders
     Stat(LogArguments),
     /// Show what is damaged, why, and what the node will do at its next start
     Verify(VerifyArguments),
@@ -18,11 +18,20 @@ pub enum LogCommand {
     Repair(RepairArguments),
 }
 
+/// How every command of `helio log` names a log.
+#[derive(Args, Debug)]
+pub struct LogPaths {
+    /// A data directory or a copy of it, the directory with its segments, or some of those segments.
+    #[arg(required = true, value_name = "FILE-or-DIR")]
+    pub paths: Vec<PathBuf>,
+}
+
 #[derive(Args, Debug)]
 #[command(after_help = "\
-This removes unfinished files, an unfinished last write and damaged entries, and restores the length of truncated \
-files. The node fetches lost entries from the others when it runs. Without --yes, nothing changes and the exit \
-code is that of `helio log verify`.
+This repairs the whole data directory, even if you name only a part of it. Its node must be stopped. It removes \
+unfinished files, an unfinished last write and damaged entries, and restores the length of truncated files. The \
+node fetches lost entries from the others when it runs. Without --yes, nothing changes and the exit code \
+is that of `helio log verify`.
 
 Examples:
   helio log repair d1
@@ -30,9 +39,8 @@ Examples:
 
 Manual: docs/operate/inspecting.md")]
 pub struct RepairArguments {
-    /// The data directory of a stopped node.
-    #[arg(value_name = "DIR")]
-    pub path: PathBuf,
+    #[command(flatten)]
+    pub log: LogPaths,
     /// Make the repairs. Without this flag they are only listed.
     #[arg(long)]
     pub yes: bool,
@@ -43,8 +51,9 @@ pub struct RepairArguments {
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-This checks everything that a start reads, and that the chunk files list every image that the node should have. It \
-changes nothing. The exit code is 11 to 14 for a fault of the log, and 16 if bytes of images are missing. \
+This checks the whole data directory, even if you name only a part of it: everything that a start reads, and that \
+the chunk files list every image that the node should have. It changes nothing, and the node may be running. \
+The exit code is 11 to 14 for a fault of the log, and 16 if bytes of images are missing. \
 Of several faults, 12 to 14 count first, then 16, then 11.
 
 Examples:
@@ -53,9 +62,8 @@ Examples:
 
 Manual: docs/operate/inspecting.md")]
 pub struct VerifyArguments {
-    /// A data directory, or a copy of it. Its node may be running.
-    #[arg(value_name = "DIR")]
-    pub path: PathBuf,
+    #[command(flatten)]
+    pub log: LogPaths,
     /// Also read the bytes of every image, and compare their checksums.
     #[arg(long)]
     pub images: bool,
@@ -70,13 +78,15 @@ pub struct VerifyArguments {
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
+It also lists the last terms that began in the log, each with its leader and the cause of its election. While the \
+node runs, the last entries may be missing.
+
 Examples:
   helio log stat d1
   helio log stat d1 --json")]
 pub struct LogArguments {
-    /// A segment, the directory with the segments, or a data directory. While the node runs, the last entries may be missing.
-    #[arg(value_name = "FILE-or-DIR")]
-    pub path: PathBuf,
+    #[command(flatten)]
+    pub log: LogPaths,
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
@@ -86,18 +96,19 @@ pub struct LogArguments {
 #[command(after_help = "\
 Entries appear in the order in which they were written. After a change of leader, a later entry may replace one \
 with the same index. An entry is committed if a later `commit` is at least its index. Damaged and undecodable \
-entries are shown whatever the filters say.
+entries are shown whatever the filters say. The node may be running.
+
+A line begins with the entry's segment and its offset in that file, in bytes.
 
 Examples:
-  helio log dump d1 --kind ready,acked --since 2026-11-22T18:00:00Z
-  helio log dump d1 --image s4.1
+  helio log dump d1 --kind election,ring --since '2h ago'
+  helio log dump d1/log/*.seg --image s4.1
   helio log dump d1 --client gallery --follow --json
 
 Manual: docs/operate/inspecting.md")]
 pub struct DumpArguments {
-    /// A segment, the directory with the segments, or a data directory. Its node may be running.
-    #[arg(value_name = "FILE-or-DIR")]
-    pub path: PathBuf,
+    #[command(flatten)]
+    pub log: LogPaths,
     #[command(flatten)]
     pub filter: FilterArguments,
     /// Keep printing what a running node writes, until interrupted. It needs a directory, not a segment.

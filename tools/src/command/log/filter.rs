@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::str::FromStr;
 
+use admin::text::local_time::{self, TimeError};
 use admin::text::utc_time;
 use clap::builder::{EnumValueParser, PossibleValue, TypedValueParser};
 use clap::error::{ContextKind, ContextValue};
@@ -16,6 +17,7 @@ use proto::ids::{ImageId, InboxId};
 use proto::record::{Ready, Record, RecordBody};
 
 use super::entry::{PrintableEntry, RecordKind};
+use crate::terminal::exit::{Cause, Failure};
 
 /// Which entries of a log are shown.
 #[derive(Args, Debug)]
@@ -33,19 +35,43 @@ pub struct FilterArguments {
     /// Only records of this sender, receiver or route. The name is looked up in the same log and its snapshots.
     #[arg(long, value_name = "NAME", help_heading = "Filters (an entry must match all)")]
     pub client: Option<String>,
-    /// Only records from this time on, by the clock of the leader that wrote them: 2026-11-22T18:00:00Z, or seconds or
-    /// milliseconds since 1970. Entries without a record (term, seal) have no time and are not shown.
-    #[arg(long, value_name = "TIME", value_parser = utc_time::parse)]
+    /// Only records from this time on, by the clock of the leader that wrote them. Write it as for `helio find`: 08:00,
+    /// yesterday, '2h ago' or 2026-11-22T18:00:00Z. Entries without a record (term, seal) have no time and are not
+    /// shown.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     #[arg(help_heading = "Filters (an entry must match all)")]
     pub since: Option<u64>,
     /// Only records up to this time, included.
-    #[arg(long, value_name = "TIME", value_parser = utc_time::parse)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     #[arg(help_heading = "Filters (an entry must match all)")]
     pub until: Option<u64>,
     /// Only these kinds, as they are printed; `ready` means accepted.
     #[arg(value_parser = KindParser)]
     #[arg(long, value_name = "KIND,...", value_delimiter = ',', help_heading = "Filters (an entry must match all)")]
     pub kind: Vec<RecordKind>,
+}
+
+impl FilterArguments {
+    /// Refuses times between which there is none.
+    pub fn check(&self) -> Result<(), Failure> {
+        match self.since.zip(self.until) {
+            Some((since_ms, until_ms)) if since_ms > until_ms => {
+                let [since, until] = [since_ms, until_ms].map(local_time::format);
+                Err(Failure::new(Cause::Usage, format!("--since {since} is after --until {until}: swap them")))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Reads a time as `helio find` does. Scripts may also give seconds or milliseconds since 1970 with other numbers of
+/// digits than `find` takes.
+fn parse_time(text: &str) -> Result<u64, TimeError> {
+    if let Ok(ms) = utc_time::parse(text) {
+        return Ok(ms);
+    }
+    let ms = local_time::parse(text, &local_time::now()?)?;
+    Ok(u64::try_from(ms).unwrap_or(0))
 }
 
 /// Parses a kind without clap's guess by spelling, which would answer `accepted` with `acked`.

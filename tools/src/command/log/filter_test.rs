@@ -102,6 +102,8 @@ fn entries_are_chosen_by_image_and_time() {
     check("--since 100000006000 --until 100000009000", &[6, 7, 8, 9]);
     check("--since 1973-03-03T09:46:52Z", &[12, 13]);
     check("--until 100000003", &[2, 3]);
+    check("--since 1973-03-03T10:46:52+0100 --until yesterday", &[12, 13]);
+    check("--since -2h", &[]);
 }
 
 #[test]
@@ -138,8 +140,8 @@ fn wrong_filters_are_refused_with_an_example() {
         ("--image cat.png", "s4.1"),
         ("--image s4", "s4.1"),
         ("--kind accepted", "the kind 'ready'"),
-        ("--since 17:00", "2026-11-22T18:00:00Z"),
-        ("--until 5", "seconds or milliseconds"),
+        ("--since noonish", "'2h ago'"),
+        ("--until 5", "a plain number is ambiguous"),
         ("--term x", "--term"),
     ] {
         let error = parse(line).unwrap_err().to_string();

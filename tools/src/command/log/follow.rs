@@ -36,7 +36,7 @@ const SHOWN_MAX: usize = 1 << 20;
 pub fn run(arguments: &DumpArguments) -> Result<(), Failure> {
     // A second signal ends it at once, should the output be stuck.
     let stop = on_stop(Arc::default(), SecondSignal::Exits)?;
-    let mut tail = LogTail::new(folder(&arguments.path)?);
+    let mut tail = LogTail::new(folder(&arguments.log.paths)?);
     let mut filter = EntryFilter::new(&arguments.filter);
     let log = LogFolder::from_folder(&tail.folder);
     for fault in log.faults.iter().chain(&filter.names.learn_snapshots(&log)) {
@@ -55,18 +55,19 @@ pub fn run(arguments: &DumpArguments) -> Result<(), Failure> {
     }
 }
 
-/// The folder that has the segments of `path`.
-fn folder(path: &Path) -> Result<PathBuf, Failure> {
+/// The folder that has the segments of `paths`.
+fn folder(paths: &[PathBuf]) -> Result<PathBuf, Failure> {
+    let path = &paths[0];
+    if paths.len() > 1 || path.is_file() {
+        let text = "--follow goes on from segment to segment: name the data directory of one node";
+        return Err(Failure::new(Cause::Usage, format!("{}: {text}", path.display())));
+    }
     if let Some(view) = data_dir_at(path)? {
         return Ok(view.log_dir());
     }
     match segments_in(path) {
         Ok(segments) if segments.is_empty() => Err(no_segment(path).into()),
         Ok(_) => Ok(path.to_owned()),
-        Err(_) if path.is_file() => Err(Failure::new(
-            Cause::Usage,
-            format!("{}: --follow goes on from segment to segment: name the data directory", path.display()),
-        )),
         Err(error) => Err(unreadable(path, &error).into()),
     }
 }

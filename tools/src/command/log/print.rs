@@ -1,7 +1,7 @@
 //! Prints entries as they pass the filter, and every damaged place.
 
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use heliograph::files::file_name::printable;
 use logic::group::log::{DecodedEntry, EntryError, SegmentHeader};
@@ -19,16 +19,19 @@ pub struct EntryPrinter<W> {
     /// The heading of a segment, held back until one of its entries is shown.
     head: Option<String>,
     has_matched: bool,
+    /// The file of the present segment.
+    file: PathBuf,
 }
 
 impl<W: Write> EntryPrinter<W> {
     /// With `is_head_kept`, a segment is named only when something of it is shown.
     pub fn new(out: W, is_json: bool, filter: EntryFilter, is_head_kept: bool) -> EntryPrinter<W> {
-        EntryPrinter { out, is_json, filter, is_head_kept, head: None, has_matched: false }
+        EntryPrinter { out, is_json, filter, is_head_kept, head: None, has_matched: false, file: PathBuf::new() }
     }
 
     /// The next entries are from this segment.
     pub fn segment(&mut self, path: &Path, header: &SegmentHeader) -> io::Result<()> {
+        path.clone_into(&mut self.file);
         if self.is_json {
             return Ok(());
         }
@@ -54,6 +57,7 @@ impl<W: Write> EntryPrinter<W> {
         let inboxes = entry.known().map(inboxes_of).unwrap_or_default().into_iter();
         let line = if self.is_json {
             let mut object = entry.json();
+            object["file"] = json!(self.file.to_string_lossy());
             object["inbox_names"] = inboxes.map(|inbox| (inbox.0.to_string(), names.inbox_name(inbox))).collect();
             object.to_string()
         } else {
@@ -68,8 +72,9 @@ impl<W: Write> EntryPrinter<W> {
         self.show_head()?;
         let number = segment.segment.0;
         if self.is_json {
-            let bad = json!({ "segment": number, "offset": offset, "bad": reason.to_string() });
-            return writeln!(self.out, "{bad}");
+            let file = self.file.to_string_lossy();
+            let bad = json!({ "segment": number, "file": file, "offset": offset, "bad": reason.to_string() });
+            return writeln!(self.out, "{}", printable(&bad.to_string()));
         }
         writeln!(self.out, "{number:>5} {offset:>10}  bad: {reason}; {used} bytes in use from here")
     }

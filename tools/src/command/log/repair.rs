@@ -14,7 +14,11 @@ use crate::terminal::exit::{Cause, Failure, printed};
 
 /// Lists the repairs, or makes them.
 pub fn run(arguments: &RepairArguments) -> Result<(), Failure> {
-    let RepairArguments { path, yes, json } = arguments;
+    let RepairArguments { log, yes, json } = arguments;
+    let path = &inspect::one_data_dir(&log.paths)?;
+    if *path != log.paths[0] {
+        note!("helio: this concerns the whole data directory {}", path.display());
+    }
     if let Some(in_use) = DataDir::in_use(path) {
         return Err(Failure::new(Cause::Data, in_use));
     }

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use admin::text::numbers::{counted, grouped};
@@ -34,7 +34,7 @@ struct WorstFinding {
 
 /// Prints the findings. The exit code is that of the worst one.
 pub fn run(arguments: &VerifyArguments) -> Result<(), Failure> {
-    let path = &arguments.path;
+    let path = &inspect::one_data_dir(&arguments.log.paths)?;
     let printed_at = Cell::new(Instant::now());
     let on_progress = &|read: u64, all: u64| {
         if printed_at.get().elapsed() >= PROGRESS_INTERVAL {
@@ -46,9 +46,9 @@ pub fn run(arguments: &VerifyArguments) -> Result<(), Failure> {
         verify(&VerifyOptions { path, drives: &arguments.drive, reads_images: arguments.images, on_progress })?;
     let verdict = WorstFinding::from_report(&report);
     printed(if arguments.json {
-        print_json(arguments, &report, &verdict)
+        print_json(arguments, path, &report, &verdict)
     } else {
-        print(arguments, &report, &verdict)
+        print(arguments, path, &report, &verdict)
     })?;
     match verdict.cause {
         None => Ok(()),
@@ -88,10 +88,10 @@ pub(super) fn cause(recovery: &RecoveryPlan) -> Option<Cause> {
     }
 }
 
-fn print(arguments: &VerifyArguments, report: &VerifyReport, verdict: &WorstFinding) -> io::Result<()> {
+fn print(arguments: &VerifyArguments, path: &Path, report: &VerifyReport, verdict: &WorstFinding) -> io::Result<()> {
     let mut out = io::stdout().lock();
     let state = if report.is_running { ": its node is running, so the newest writes are left out" } else { "" };
-    writeln!(out, "data directory {}{state}", arguments.path.display())?;
+    writeln!(out, "data directory {}{state}", path.display())?;
     let is_assumed = arguments.drive.is_empty() && !report.is_running;
     let hint = if is_assumed { ", where the node last had it: for a backup, name its copy with --drive" } else { "" };
     report.drives.iter().try_for_each(|drive| writeln!(out, "drive {}{hint}", drive.display()))?;
@@ -130,7 +130,8 @@ fn print_group(out: &mut impl Write, group: &GroupReport) -> io::Result<()> {
         )?;
         for place in &checked.damaged {
             let DamagedRange { offset, reason, intact_behind } = place;
-            writeln!(out, "  damaged at {offset}: {reason}; {intact_behind} intact after it")?;
+            let file = checked.path.display();
+            writeln!(out, "  damaged at {file} offset {offset}: {reason}; {intact_behind} intact after it")?;
         }
     }
     if !group.segments.iter().all(SegmentCheck::is_whole) && group.forecast.plan == RecoveryPlan::Serve {
@@ -153,7 +154,12 @@ fn text_of_images(images: Option<&ImageCheckReport>, were_read: bool) -> String 
     }
 }
 
-fn print_json(arguments: &VerifyArguments, report: &VerifyReport, verdict: &WorstFinding) -> io::Result<()> {
+fn print_json(
+    arguments: &VerifyArguments,
+    path: &Path,
+    report: &VerifyReport,
+    verdict: &WorstFinding,
+) -> io::Result<()> {
     let GroupReport { forecast, segments, snapshots, .. } = &report.group;
     let snapshots = snapshots.iter().map(|checked| {
         json!({
@@ -165,6 +171,7 @@ fn print_json(arguments: &VerifyArguments, report: &VerifyReport, verdict: &Wors
     let place = |place: &DamagedRange| json!({"offset": place.offset, "reason": place.reason, "intact_behind": place.intact_behind});
     let segments = segments.iter().map(|checked| {
         json!({
+            "file": checked.path.to_string_lossy(),
             "segment": checked.segment, "header_error": checked.header, "entries": checked.entries, "first": checked.first,
             "last": checked.last, "used_bytes": checked.used_bytes, "damaged": Value::from_iter(checked.damaged.iter().map(place)),
         })
@@ -176,7 +183,7 @@ fn print_json(arguments: &VerifyArguments, report: &VerifyReport, verdict: &Wors
     let slots =
         forecast.damaged_slots.iter().map(|(path, slots)| json!({"file": path.to_string_lossy(), "slots": slots}));
     let faults = report.faults().map(|fault| json!({"file": fault.path.to_string_lossy(), "error": fault.text}));
-    let paths = [&arguments.path].into_iter().chain(&report.drives).map(|path| path.to_string_lossy());
+    let paths = [path].into_iter().chain(report.drives.iter().map(PathBuf::as_path)).map(|path| path.to_string_lossy());
     let value = json!({
         "judgement": verdict.name,
         "next_start": verdict.text,

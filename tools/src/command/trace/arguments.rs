@@ -16,8 +16,9 @@ an event that may not be committed.
   freed    every receiver has it, so the nodes may free its bytes
   refused  a receiver was not registered, or the record had no effect
 
-Then it lists the entries and chunks that each directory has. You may mix directories of running nodes, stopped \
-nodes and backups. The exit code is 15 if none knows the image.
+Then it lists the entries and chunks that each directory has. A chunk's offset is that of the image's bytes in its \
+file. You may mix directories of running nodes, stopped nodes and backups. The exit code is 15 if none knows \
+the image.
 
 Examples:
   helio trace s4.1 --data d1 d2 d3
@@ -30,7 +31,8 @@ pub struct TraceArguments {
     /// The image: its id as `helio send` and `helio inbox` print it, e.g. s4.1.
     #[arg(value_name = "IMAGE_ID")]
     pub image: ImageId,
-    /// Data directories of nodes of one cluster. More directories give a more complete history.
+    /// Data directories of nodes of one cluster. More directories give a more complete history. A directory's `log`, or
+    /// segments in it, stand for the whole directory.
     #[arg(long, required = true, num_args = 1.., value_name = "DIR")]
     pub data: Vec<PathBuf>,
     /// For one backup: the copy of a further drive; may be repeated.
