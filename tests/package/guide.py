@@ -225,6 +225,7 @@ def inspecting(alone: Machine) -> None:
     compare_with_sample("on n1c0 n2c0, ...", alone.run(INSPECTING.block("grep cat.png")))
     compare_with_sample("signature", follow_block(alone, "log dump node-1"))
     compare_with_sample("bytes each", follow_block(alone, "log stat node-1"))
+    compare_with_sample("first election", follow(alone, "helio cluster elections", "--nodes 127.0.0.1:7401"))
     compare_with_sample("chunk 0", follow_block(alone, "helio trace", {"s15.1": image}))
     compare_with_sample("bad:", follow_block(alone, "printf oops"))
     compare_with_sample("rot:", follow(alone, "helio log verify damaged", code=13))
