@@ -128,6 +128,8 @@ impl Run {
                 RpcReply::Dropped(InboxDropped { left, .. }),
             ) => {
                 if unregister {
+                    // A long inbox is deleted in steps, and its receiver may get what lies beyond one.
+                    self.inboxes[receiver].dropped_upto = InboxSeq(u64::MAX);
                     return Some(OperatorTask::Delete {
                         receiver,
                         unregister,

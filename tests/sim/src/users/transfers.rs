@@ -717,7 +717,7 @@ impl InboxUser {
     fn note_head(&mut self, head: &ImageHead) {
         let seq = head.seq;
         assert!(head.index.0 > head.inbox.0, "{head:?} was sent before the name had this inbox");
-        let is_next = seq.0 <= self.last.0.max(self.dropped_upto.0) + 1;
+        let is_next = seq.0 <= self.last.0.max(self.dropped_upto.0).saturating_add(1);
         assert!(seq > self.came_upto && is_next, "{seq} comes twice or out of order, after {}", self.last);
         assert!(seq > self.confirmed_at_open, "{seq} was confirmed as acknowledged, but comes again");
         if seq > self.last && !self.heads.contains_key(&seq) {
