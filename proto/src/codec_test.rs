@@ -332,6 +332,7 @@ fn table_without_its_required_fields_is_refused() {
         FrameKind::RequestTimelines,
         FrameKind::RequestAudit,
         FrameKind::RequestRepairRate,
+        FrameKind::RequestFiller,
         FrameKind::RequestElections,
         FrameKind::ReplyCredit,
         FrameKind::ReplyProbeDone,

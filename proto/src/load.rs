@@ -26,6 +26,8 @@ pub struct NodeLoad {
 pub struct LoadCounters {
     /// The length of the period.
     pub elapsed_us: u64,
+    /// The part of it in which senders were at work, counted in intervals of half a second.
+    pub loaded_us: u64,
     /// CPU time of the whole process, including its gateway.
     pub cpu_us: u64,
     /// By the number of the core.
@@ -144,6 +146,11 @@ impl LoadCounters {
         self.share(count) * 1e6
     }
 
+    /// The time in which images have waited to be accepted.
+    pub fn waited_us(&self) -> u64 {
+        self.uploading_us.saturating_add(self.storing_us).saturating_add(self.committing_us)
+    }
+
     /// The core that has had the least idle time, with its number.
     pub fn busiest_core(&self) -> Option<(usize, CoreLoad)> {
         self.cores.iter().copied().enumerate().max_by_key(|(_, core)| core.busy_us())
@@ -164,7 +171,7 @@ impl LoadCounters {
                 $($own.$field = $how($own.$field, $other.$field);)*
             };
         }
-        apply!(sum, self, other: elapsed_us, cpu_us, log_flushes, log_flush_us, backlog_rise, backlog_fall);
+        apply!(sum, self, other: elapsed_us, loaded_us, cpu_us, log_flushes, log_flush_us, backlog_rise, backlog_fall);
         apply!(sum, self, other: bytes_from_clients, bytes_to_clients, bytes_from_nodes, bytes_to_nodes);
         apply!(sum, self, other: accepted_images, accepted_bytes, acceptance_us, delivered_images);
         apply!(sum, self, other: uploading_us, storing_us, committing_us, arrivals, prompt_arrivals, turnaround_us);

@@ -22,7 +22,7 @@ export function loadPanel({ leader, nodes, health: { bottleneck } }) {
   const rows = nodes.flatMap(({ node, load }) => (load ? [row(node, load, node === leader)] : []));
   if (!rows.length) return [];
   const verdict = bottleneck ? [el("b", {}, ...sentence(bottleneck.reason)), " ", ...sentence(bottleneck.remedy)] : ["No bottleneck is known."];
-  const figures = ["Busiest core", "Core 0", "Drives", "Slowest write", "Network in", "Network out", "Uploading", "Storing", "Committing"];
+  const figures = ["Busiest core", "Core 0", "Drives", "Write time", "Network in", "Network out", "Uploading", "Storing", "Committing"];
   return [el("h2", {}, "Load"), el("p", { id: "bottleneck" }, ...verdict), table(["Node"], figures, rows)];
 }
 

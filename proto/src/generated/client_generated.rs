@@ -11907,31 +11907,32 @@ impl<'a> ::flatbuffers::Follow<'a> for LoadCounters<'a> {
 
 impl<'a> LoadCounters<'a> {
   pub const VT_ELAPSED_US: ::flatbuffers::VOffsetT = 4;
-  pub const VT_CPU_US: ::flatbuffers::VOffsetT = 6;
-  pub const VT_CORES: ::flatbuffers::VOffsetT = 8;
-  pub const VT_DRIVES: ::flatbuffers::VOffsetT = 10;
-  pub const VT_PEERS: ::flatbuffers::VOffsetT = 12;
-  pub const VT_LOG_FLUSHES: ::flatbuffers::VOffsetT = 14;
-  pub const VT_LOG_FLUSH_US: ::flatbuffers::VOffsetT = 16;
-  pub const VT_BYTES_FROM_CLIENTS: ::flatbuffers::VOffsetT = 18;
-  pub const VT_BYTES_TO_CLIENTS: ::flatbuffers::VOffsetT = 20;
-  pub const VT_BYTES_FROM_NODES: ::flatbuffers::VOffsetT = 22;
-  pub const VT_BYTES_TO_NODES: ::flatbuffers::VOffsetT = 24;
-  pub const VT_FROM_SENDER_US: ::flatbuffers::VOffsetT = 26;
-  pub const VT_TO_RECEIVER_US: ::flatbuffers::VOffsetT = 28;
-  pub const VT_RECEIVER_FULL_US: ::flatbuffers::VOffsetT = 30;
-  pub const VT_ACCEPTED_IMAGES: ::flatbuffers::VOffsetT = 32;
-  pub const VT_ACCEPTED_BYTES: ::flatbuffers::VOffsetT = 34;
-  pub const VT_ACCEPTANCE_US: ::flatbuffers::VOffsetT = 36;
-  pub const VT_DELIVERED_IMAGES: ::flatbuffers::VOffsetT = 38;
-  pub const VT_UPLOADING_US: ::flatbuffers::VOffsetT = 40;
-  pub const VT_STORING_US: ::flatbuffers::VOffsetT = 42;
-  pub const VT_COMMITTING_US: ::flatbuffers::VOffsetT = 44;
-  pub const VT_ARRIVALS: ::flatbuffers::VOffsetT = 46;
-  pub const VT_PROMPT_ARRIVALS: ::flatbuffers::VOffsetT = 48;
-  pub const VT_TURNAROUND_US: ::flatbuffers::VOffsetT = 50;
-  pub const VT_BACKLOG_RISE: ::flatbuffers::VOffsetT = 52;
-  pub const VT_BACKLOG_FALL: ::flatbuffers::VOffsetT = 54;
+  pub const VT_LOADED_US: ::flatbuffers::VOffsetT = 6;
+  pub const VT_CPU_US: ::flatbuffers::VOffsetT = 8;
+  pub const VT_CORES: ::flatbuffers::VOffsetT = 10;
+  pub const VT_DRIVES: ::flatbuffers::VOffsetT = 12;
+  pub const VT_PEERS: ::flatbuffers::VOffsetT = 14;
+  pub const VT_LOG_FLUSHES: ::flatbuffers::VOffsetT = 16;
+  pub const VT_LOG_FLUSH_US: ::flatbuffers::VOffsetT = 18;
+  pub const VT_BYTES_FROM_CLIENTS: ::flatbuffers::VOffsetT = 20;
+  pub const VT_BYTES_TO_CLIENTS: ::flatbuffers::VOffsetT = 22;
+  pub const VT_BYTES_FROM_NODES: ::flatbuffers::VOffsetT = 24;
+  pub const VT_BYTES_TO_NODES: ::flatbuffers::VOffsetT = 26;
+  pub const VT_FROM_SENDER_US: ::flatbuffers::VOffsetT = 28;
+  pub const VT_TO_RECEIVER_US: ::flatbuffers::VOffsetT = 30;
+  pub const VT_RECEIVER_FULL_US: ::flatbuffers::VOffsetT = 32;
+  pub const VT_ACCEPTED_IMAGES: ::flatbuffers::VOffsetT = 34;
+  pub const VT_ACCEPTED_BYTES: ::flatbuffers::VOffsetT = 36;
+  pub const VT_ACCEPTANCE_US: ::flatbuffers::VOffsetT = 38;
+  pub const VT_DELIVERED_IMAGES: ::flatbuffers::VOffsetT = 40;
+  pub const VT_UPLOADING_US: ::flatbuffers::VOffsetT = 42;
+  pub const VT_STORING_US: ::flatbuffers::VOffsetT = 44;
+  pub const VT_COMMITTING_US: ::flatbuffers::VOffsetT = 46;
+  pub const VT_ARRIVALS: ::flatbuffers::VOffsetT = 48;
+  pub const VT_PROMPT_ARRIVALS: ::flatbuffers::VOffsetT = 50;
+  pub const VT_TURNAROUND_US: ::flatbuffers::VOffsetT = 52;
+  pub const VT_BACKLOG_RISE: ::flatbuffers::VOffsetT = 54;
+  pub const VT_BACKLOG_FALL: ::flatbuffers::VOffsetT = 56;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -11965,6 +11966,7 @@ impl<'a> LoadCounters<'a> {
     builder.add_log_flush_us(args.log_flush_us);
     builder.add_log_flushes(args.log_flushes);
     builder.add_cpu_us(args.cpu_us);
+    builder.add_loaded_us(args.loaded_us);
     builder.add_elapsed_us(args.elapsed_us);
     if let Some(x) = args.peers { builder.add_peers(x); }
     if let Some(x) = args.drives { builder.add_drives(x); }
@@ -11979,6 +11981,13 @@ impl<'a> LoadCounters<'a> {
     // Created from valid Table for this object
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(LoadCounters::VT_ELAPSED_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn loaded_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_LOADED_US, Some(0)).unwrap()}
   }
   #[inline]
   pub fn cpu_us(&self) -> u64 {
@@ -12164,6 +12173,7 @@ impl ::flatbuffers::Verifiable for LoadCounters<'_> {
   ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
     v.visit_table(pos)?
      .visit_field::<u64>("elapsed_us", Self::VT_ELAPSED_US, false)?
+     .visit_field::<u64>("loaded_us", Self::VT_LOADED_US, false)?
      .visit_field::<u64>("cpu_us", Self::VT_CPU_US, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<CoreLoad>>>>("cores", Self::VT_CORES, true)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<DriveLoad>>>>("drives", Self::VT_DRIVES, true)?
@@ -12195,6 +12205,7 @@ impl ::flatbuffers::Verifiable for LoadCounters<'_> {
 }
 pub struct LoadCountersArgs<'a> {
     pub elapsed_us: u64,
+    pub loaded_us: u64,
     pub cpu_us: u64,
     pub cores: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<CoreLoad<'a>>>>>,
     pub drives: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<DriveLoad<'a>>>>>,
@@ -12226,6 +12237,7 @@ impl<'a> Default for LoadCountersArgs<'a> {
   fn default() -> Self {
     LoadCountersArgs {
       elapsed_us: 0,
+      loaded_us: 0,
       cpu_us: 0,
       cores: None, // required field
       drives: None, // required field
@@ -12263,6 +12275,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> LoadCountersBuilder<'a, 'b, A
   #[inline]
   pub fn add_elapsed_us(&mut self, elapsed_us: u64) {
     self.fbb_.push_slot::<u64>(LoadCounters::VT_ELAPSED_US, elapsed_us, 0);
+  }
+  #[inline]
+  pub fn add_loaded_us(&mut self, loaded_us: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_LOADED_US, loaded_us, 0);
   }
   #[inline]
   pub fn add_cpu_us(&mut self, cpu_us: u64) {
@@ -12386,6 +12402,7 @@ impl ::core::fmt::Debug for LoadCounters<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("LoadCounters");
       ds.field("elapsed_us", &self.elapsed_us());
+      ds.field("loaded_us", &self.loaded_us());
       ds.field("cpu_us", &self.cpu_us());
       ds.field("cores", &self.cores());
       ds.field("drives", &self.drives());

@@ -43,6 +43,7 @@ fn counters() -> LoadCounters {
         }],
         peers: vec![PeerLoad { node: NodeId(2), receiving_us: 51, round_trips: 52, queueing_us: 53 }],
         elapsed_us: 1,
+        loaded_us: 29,
         cpu_us: 2,
         log_flushes: 3,
         log_flush_us: 4,

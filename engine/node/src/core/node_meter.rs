@@ -5,6 +5,7 @@
 //! ```
 
 use std::collections::VecDeque;
+use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -42,10 +43,8 @@ pub(crate) struct CorePeriod {
 
 impl NodeMeter {
     pub(crate) fn new(cores: u16, dir: &DataDirView) -> Arc<NodeMeter> {
-        let drive = |(_, path): (DriveId, &std::path::Path)| DriveLoad {
-            path: path.display().to_string(),
-            ..DriveLoad::default()
-        };
+        let drive =
+            |(_, path): (DriveId, &Path)| DriveLoad { path: path.display().to_string(), ..DriveLoad::default() };
         let blank = LoadCounters {
             cores: vec![CoreLoad::default(); cores.into()],
             drives: dir.drives().map(drive).collect(),
@@ -86,6 +85,9 @@ impl NodeMeter {
             let next = CorePeriod { counters: self.blank.clone(), has_begun: false };
             let ended = std::mem::replace(&mut *lock(period), next);
             all.merge(&ended.counters);
+        }
+        if all.arrivals > 0 || all.waited_us() > 0 {
+            all.loaded_us = all.elapsed_us;
         }
         let mut readings = lock(&self.readings);
         let mut total = readings.back().expect("it is never empty").clone();

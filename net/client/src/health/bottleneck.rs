@@ -29,6 +29,8 @@ const UNDER_WAY_MIN: f64 = 0.5;
 const GROWTH_MIN: f64 = 5.0;
 /// Senders wait for acceptances if this share of their images comes promptly after one.
 const PROMPT_SHARE: f64 = 0.6;
+/// A load is steady if it has lasted for this share of the period.
+const STEADY_SHARE: f64 = 0.95;
 /// A longer wait for copies and commit needs a cause.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 
@@ -86,7 +88,7 @@ impl Bottleneck {
             return Some(receiver);
         }
         let paths = cluster.full_paths();
-        let under_way = cluster.sum(|load| load.share(waited_us(load)));
+        let under_way = cluster.sum(|load| load.share(load.waited_us()));
         let is_busy = under_way >= UNDER_WAY_MIN || !paths.is_empty();
         let is_delivering =
             growth == 0.0 && cluster.sum(|load| load.per_second(load.delivered_images)) > 2.0 * accepted;
@@ -98,7 +100,10 @@ impl Bottleneck {
         if growth >= GROWTH_MIN.max(accepted / 5.0) {
             return Some(receiver);
         }
-        cluster.long_wait().or_else(|| cluster.senders()).or(behind.map(|_| receiver))
+        // Under a load that has just begun or ended, nothing has been full for the whole period.
+        let is_steady = cluster.max(|load| load.share(load.loaded_us)) >= STEADY_SHARE;
+        let unexplained = if is_steady { cluster.long_wait().or_else(|| cluster.senders()) } else { None };
+        unexplained.or(behind.map(|_| receiver))
     }
 
     /// One word for programs. Expect new ones in later releases.
@@ -338,7 +343,7 @@ impl ClusterLoad<'_> {
         Some(Bottleneck::Unknown { wait, is_for_commit: committing > storing })
     }
 
-    /// A burst that has ended is no steady load, so the senders must have waited for much of the time.
+    /// Cameras that send in short bursts have time to spare, so the senders must have waited for much of the time.
     fn senders(&self) -> Option<Bottleneck> {
         let prompt = self.sum(|load| load.per_second(load.prompt_arrivals));
         let accepted = self.sum(|load| load.per_second(load.accepted_images));
@@ -355,11 +360,6 @@ impl ClusterLoad<'_> {
 /// A receiver also lacks credit if its bytes queue in the network.
 fn has_slow_receiver(load: &LoadCounters) -> bool {
     load.share(load.receiver_full_us) >= FULL_SHARE && load.to_receiver_us < load.receiver_full_us / 2
-}
-
-/// The time in which images have waited to be accepted.
-fn waited_us(load: &LoadCounters) -> u64 {
-    load.uploading_us.saturating_add(load.storing_us).saturating_add(load.committing_us)
 }
 
 fn percent(share: f64) -> u8 {

@@ -15,6 +15,7 @@ fn cluster() -> [LoadCounters; 3] {
     };
     let mut nodes = [1, 2, 3].map(node);
     nodes[1] = LoadCounters {
+        loaded_us: SECOND,
         accepted_images: 100,
         delivered_images: 100,
         arrivals: 100,
@@ -190,6 +191,11 @@ fn senders_that_wait_for_each_acceptance_are_the_limit() {
     };
     check(far(SECOND * 9 / 10), "senders: 1 image under way");
     check(far(SECOND / 100), "");
+}
+
+#[test]
+fn load_that_has_just_begun_is_not_blamed_on_the_senders() {
+    check(|nodes| nodes[1] = LoadCounters { prompt_arrivals: 100, loaded_us: SECOND / 2, ..nodes[1].clone() }, "");
 }
 
 #[test]

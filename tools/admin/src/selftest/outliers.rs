@@ -1,15 +1,16 @@
 //! Finds the nodes, drives and paths whose figures in a self-test are far worse than those of the others.
 
+use std::time::Duration;
+
 use heliograph::health::{rate_text, time_text};
 use proto::ids::NodeId;
-use std::time::Duration;
 
 use super::Measurements;
 
 /// A figure is odd if it is this many times worse than the median of the others.
 const FACTOR: u64 = 2;
 /// A time must also be longer by this much, since short ones vary with the scheduler.
-const EXCESS_US_MIN: u64 = 1_000;
+const EXCESS_US_MIN: u64 = 2_000;
 
 /// An odd figure.
 #[derive(Clone, Debug, PartialEq, Eq)]
