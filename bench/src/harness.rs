@@ -1,9 +1,7 @@
 //! Starts the nodes under test, and gives them keys, names and a network.
 
-pub mod delay;
 pub mod keys;
 pub mod names;
 pub mod namespace;
 pub mod programs;
-pub mod shard;
 pub mod testbed;

@@ -22,8 +22,8 @@ use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::commands::{
-    ageing, backlog, builds, ceiling, commit, copies, cores, crowd, disk, failover, folders, gateway, history, http,
-    images, interfaces, links, node, nodes, pipeline, placement, scaling, state, uploads, watch,
+    ageing, backlog, builds, ceiling, commit, copies, cores, disk, failover, folders, gateway, history, http, images,
+    interfaces, node, scaling, watch,
 };
 use crate::failure::{BenchError, failed};
 use crate::report::{output, progress};
@@ -115,24 +115,12 @@ Examples:
   bench copies
   bench copies --stored 4G --load 50")]
     Copies(copies::CopiesArguments),
-    /// Measure how fast images get from one cluster to another
-    #[command(after_help = "\
-Examples:
-  bench links
-  bench links --round-trip-ms 100")]
-    Links(links::LinksArguments),
     /// Measure throughput over HTTP, beside the native client
     #[command(after_help = "\
 Examples:
   bench http
   bench http --routes send,receive --size 1M")]
     Http(http::HttpArguments),
-    /// Measure single HTTP uploads to one node
-    #[command(after_help = "\
-Examples:
-  bench uploads
-  bench uploads --size 1M --beside old/helio")]
-    Uploads(uploads::UploadsArguments),
     /// Overwrite a nearly full store many times, with a restart and a lost node
     #[command(after_help = "\
 Examples:
@@ -145,24 +133,12 @@ Examples:
   bench folders
   bench folders --as-deployed --files 1000")]
     Folders(folders::FoldersArguments),
-    /// Measure workers in Python and Rust, `helio work`, and a Python sender
-    #[command(after_help = "\
-Examples:
-  bench pipeline
-  bench pipeline --python venv/bin/python --size 1M")]
-    Pipeline(pipeline::PipelineArguments),
     /// Measure the throughput, delay and idle cost of `helio send --watch`
     #[command(after_help = "\
 Examples:
   bench watch
   bench watch --staying 10000")]
     Watch(watch::WatchArguments),
-    /// Measure many senders and receivers together, beside one sender
-    #[command(after_help = "\
-Examples:
-  bench crowd
-  bench crowd --as-deployed --clients 100")]
-    Crowd(crowd::CrowdArguments),
     /// Measure how a large backlog affects commits, recovery and starts
     #[command(after_help = "\
 Examples:
@@ -175,24 +151,6 @@ Examples:
   bench history
   bench history --images 100000")]
     History(history::HistoryArguments),
-    /// Measure a node's memory for each client and each waiting image
-    #[command(after_help = "\
-Examples:
-  bench state
-  bench state --images 10000000 --clients 1000000")]
-    State(state::StateArguments),
-    /// Measure how evenly clients spread over a large cluster, and what moves
-    #[command(after_help = "\
-Examples:
-  bench placement
-  bench placement --nodes 100 --clients 100000")]
-    Placement(placement::PlacementArguments),
-    /// Measure what joins and failures cost in a cluster of many nodes
-    #[command(after_help = "\
-Examples:
-  bench nodes
-  bench nodes --count 20 --seconds 1m")]
-    Nodes(nodes::NodesArguments),
     /// Run one node of a cluster that this program has started
     #[command(hide = true)]
     Node(node::NodeArguments),
@@ -240,9 +198,6 @@ fn main() -> ExitCode {
         Command::Ceiling(arguments) => ceiling::run(&arguments),
         Command::Backlog(arguments) => backlog::run(&arguments),
         Command::History(arguments) => history::run(&arguments),
-        Command::State(arguments) => state::run(&arguments),
-        Command::Placement(arguments) => placement::run(&arguments),
-        Command::Nodes(arguments) => nodes::run(&arguments),
         Command::Commit(arguments) => commit::run(&arguments),
         Command::Images(arguments) if arguments.has_turns() => images::builds::run(&arguments),
         Command::Images(arguments) => images::run(&arguments),
@@ -252,14 +207,10 @@ fn main() -> ExitCode {
         Command::Failover(arguments) => failover::run(&arguments),
         Command::Cores(arguments) => cores::run(&arguments),
         Command::Copies(arguments) => copies::run(&arguments),
-        Command::Links(arguments) => links::run(&arguments),
         Command::Http(arguments) => http::run(&arguments),
-        Command::Uploads(arguments) => uploads::run(&arguments),
         Command::Ageing(arguments) => ageing::run(&arguments),
         Command::Folders(arguments) => folders::run(&arguments),
-        Command::Pipeline(arguments) => pipeline::run(&arguments),
         Command::Watch(arguments) => watch::run(&arguments),
-        Command::Crowd(arguments) => crowd::run(&arguments),
         Command::Node(arguments) => node::run(&arguments),
         Command::Gateway { nodes } => gateway::run(nodes),
         Command::Manual { out } => manual(&out),
@@ -280,7 +231,7 @@ fn arguments() -> ArgMatches {
         let flag = ContextValue::String("--as-deployed".to_owned());
         if error.kind() == clap::error::ErrorKind::UnknownArgument && error.get(ContextKind::InvalidArg) == Some(&flag)
         {
-            let tip = "only `commit`, `images`, `failover`, `crowd`, `folders` and `watch` take --as-deployed";
+            let tip = "only `commit`, `images`, `failover`, `folders` and `watch` take --as-deployed";
             error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
         }
         error.exit()
@@ -326,10 +277,9 @@ mod tests {
         let parsed = |line: &str| format!("{:?}", Arguments::try_parse_from(line.split(' ')).expect(line));
         let size = ["--size 1K", "--size 1024"];
         let seconds = ["--seconds 1.5m", "--seconds 90"];
-        let sizes = ["commit", "images", "failover", "links", "http", "backlog"].map(|command| (command, size));
-        let times = ["disk", "commit", "images", "links", "http", "backlog"].map(|command| (command, seconds));
-        let delay = ("links", ["--round-trip-ms 0.2s", "--round-trip-ms 200"]);
-        for (command, [typed, plain]) in sizes.into_iter().chain(times).chain([delay]) {
+        let sizes = ["commit", "images", "failover", "http", "backlog"].map(|command| (command, size));
+        let times = ["disk", "commit", "images", "http", "backlog"].map(|command| (command, seconds));
+        for (command, [typed, plain]) in sizes.into_iter().chain(times) {
             assert_eq!(parsed(&format!("bench {command} {typed}")), parsed(&format!("bench {command} {plain}")));
         }
     }

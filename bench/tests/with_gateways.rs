@@ -1,6 +1,6 @@
 //! The commands that need `helio` or many seconds, in their shortest form. No speed is judged.
 //!
-//! `cargo test-long` builds both programs. `commit`, `images` and `placement` run in `tests/commands`.
+//! `cargo test-long` builds both programs. `commit` and `images` run in `tests/commands`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -108,12 +108,6 @@ fn python_sends_each_image_once_while_its_node_is_frozen() {
     assert_eq!(result["python"]["kills"], 1, "{result}");
 }
 
-#[test]
-fn uploads_arrive_from_memory_and_from_files() {
-    let result = bench("uploads --size 4K,17M --connections 2 --seconds 0.1 --rounds 1 --json");
-    assert_eq!(result["results"].as_array().unwrap().len(), 2);
-}
-
 /// Two copies are two entries and two writes. The rest is headers, the log, and images under way at both ends of the run.
 #[test]
 fn each_accepted_byte_enters_nodes_and_is_written_about_twice_on_a_full_network() {
@@ -130,12 +124,6 @@ fn each_accepted_byte_enters_nodes_and_is_written_about_twice_on_a_full_network(
 #[test]
 fn folders_are_sent_and_received_by_each_route() {
     check_rows(&bench("folders --files 50 --rounds 1 --json")["routes"], 4, &["per_s", "beside_per_s", "bar"]);
-}
-
-#[test]
-fn each_stage_of_a_pipeline_passes_its_images_on() {
-    let result = bench("pipeline --images 8 --size 1K --rounds 1 --json");
-    check_rows(&result["stages"], 7, &["per_s", "beside_per_s"]);
 }
 
 #[test]
@@ -171,14 +159,6 @@ fn each_route_of_http_is_compared() {
 }
 
 #[test]
-fn images_cross_a_link_with_and_without_a_delay() {
-    let result = bench("links --size 1K --senders 2 --round-trip-ms 10 --seconds 0.3 --json");
-    check_rows(&result["steps"], 6, &["senders"]);
-    let delayed = &result["steps"].as_array().unwrap()[4..];
-    assert!(delayed.iter().any(|step| step["images_per_second"].as_f64() > Some(0.0)), "{result}");
-}
-
-#[test]
 fn python_cameras_reach_the_gateways_of_a_cluster_with_keys() {
     let words = "scaling --nodes 1 --cores 1 --from python --to receiver --cameras 2 --size 4K --seconds 0.1 --json";
     assert!(bench(words)["points"][0]["this"]["images_per_second"].as_f64() > Some(0.0));
@@ -197,23 +177,12 @@ fn slow_follower_and_slow_leader_lose_no_image() {
 }
 
 #[test]
-fn crowd_is_compared_with_one_sender() {
-    check_text("crowd --clients 2 --size 1K --seconds 0.2 --rounds 1", &["2 senders and 2 receivers", "lost 0"]);
-}
-
-#[test]
 fn pinned_and_polling_node_are_compared_with_the_default() {
     check_text("cores --size 1K --seconds 0.1 --turns 1", &["pinned", "polling lowers p50 of one image"]);
 }
 
 #[test]
-fn node_joins_and_is_killed_under_load() {
-    check_text("nodes --count 4 --seconds 1", &["1 nodes joined", "lost 0, duplicates 0"]);
-}
-
-#[test]
-fn limits_of_the_machine_and_the_size_of_a_state_are_measured() {
+fn limits_of_the_machine_are_measured() {
     check_rows(&bench("disk --seconds 0.05 --json")["log_flushes"], 6, &["records_per_second"]);
     check_text("ceiling --size 1K --in-flight 2 --seconds 0.1", &["images/s"]);
-    check_text("state --images 100 --clients 10", &["undelivered images", "loading it takes"]);
 }

@@ -39,16 +39,6 @@ fn scaling_is_measured() {
 }
 
 #[test]
-fn links_are_measured() {
-    check(include_str!("5adb3b5a/bench/links.steps"));
-}
-
-#[test]
-fn nodes_join_and_are_killed() {
-    check("$ bench nodes --count 4 --seconds 1\n    says lost 0, duplicates 0");
-}
-
-#[test]
 fn rate_of_zero_is_refused() {
     check("$ bench images --rate 0\n    exit 1");
 }

@@ -16,7 +16,7 @@ use rustix::thread::disable_transparent_huge_pages;
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{delay, keys, programs};
+use super::{keys, programs};
 use crate::failure::{BenchError, failed};
 use crate::report::{incidents, shape};
 
@@ -36,8 +36,6 @@ pub struct TestbedLayout {
     pub gateways: Gateways,
     /// Further arguments of each node, by its number minus one.
     pub flags: Vec<Vec<String>>,
-    /// Added to each direction of the connections at the addresses that the cluster announces.
-    pub delay: Duration,
     /// The timeout of each client request, and of `Testbed::wait_ready`.
     pub timeout: Duration,
 }
@@ -77,14 +75,7 @@ impl TestbedLayout {
             ..Setup::from_shape(program, shape::plain(cores))
         };
         let gateways = Gateways::None;
-        Ok(TestbedLayout {
-            setup,
-            has_keys: false,
-            gateways,
-            flags: Vec::new(),
-            delay: Duration::ZERO,
-            timeout: TIMEOUT,
-        })
+        Ok(TestbedLayout { setup, has_keys: false, gateways, flags: Vec::new(), timeout: TIMEOUT })
     }
 
     /// Applies `--as-deployed`: keys, the default history, and the cores that the nodes choose.
@@ -107,13 +98,10 @@ impl TestbedLayout {
 
     /// Starts the nodes, and waits until they are ready.
     pub fn start(self) -> Result<Testbed, BenchError> {
-        let TestbedLayout { mut setup, has_keys, gateways: served, mut flags, delay, timeout } = self;
+        let TestbedLayout { mut setup, has_keys, gateways: served, mut flags, timeout } = self;
         let keys = if has_keys { Some(keys::make(setup.nodes)?) } else { None };
         setup.keys = keys.as_ref().map(|keys| keys.path().to_owned()).or(setup.keys);
         let mut cluster = Cluster::prepare(setup.clone()).map_err(BenchError::from_cause)?;
-        if !delay.is_zero() {
-            delay::put_before_nodes(&cluster, delay)?;
-        }
         let mut gateways = if served == Gateways::InNodes { http_addresses(&setup)? } else { Vec::new() };
         flags.resize((setup.nodes + setup.spare) as usize, Vec::new());
         for (flags, address) in flags.iter_mut().zip(&gateways) {

@@ -26,9 +26,6 @@ use crate::report::numbers::{histogram, record};
 /// How long receivers wait for what is still missing after the last image was accepted.
 const MISSING_FOR: Duration = Duration::from_secs(20);
 
-/// After this long without an image from another cluster, all are taken to have arrived.
-const LINK_QUIET: Duration = Duration::from_secs(3);
-
 /// How often a sender that is too far ahead looks at the backlog.
 const BACKLOG_PAUSE: Duration = Duration::from_micros(200);
 
@@ -56,8 +53,6 @@ pub struct StreamPlan {
     pub duration: Duration,
     /// The receivers' private keys, if images are sealed.
     pub keys: Option<Arc<Keys>>,
-    /// The receivers are in another cluster.
-    pub remote: Option<RemoteCluster>,
     /// Senders pause while this many images are not received yet, beyond twice those in flight. Waiting images take
     /// space from the history of a cluster's users.
     pub backlog_max: Option<usize>,
@@ -76,7 +71,6 @@ impl StreamPlan {
             rate: None,
             duration,
             keys: None,
-            remote: None,
             backlog_max: None,
             connects_first: false,
         }
@@ -116,15 +110,6 @@ impl BacklogLimit {
     }
 }
 
-/// Another cluster, and what the senders' own cluster calls it.
-#[derive(Clone)]
-pub struct RemoteCluster {
-    /// How to reach it.
-    pub options: Options,
-    /// The link.
-    pub link: String,
-}
-
 /// The measurements and the audit of one stream.
 pub struct StreamOutcome {
     /// From the moment at which an image was due until it was accepted.
@@ -133,8 +118,6 @@ pub struct StreamOutcome {
     pub delivered: Histogram<u64>,
     /// When images were accepted, since the stream began, ascending.
     pub times: Vec<Duration>,
-    /// How long it took until the last one was delivered.
-    pub delivered_in: Duration,
     /// Bytes of accepted images.
     pub bytes: u64,
     /// What is wrong.
@@ -172,7 +155,6 @@ struct SenderResult {
 struct ReceiverResult {
     latencies: Histogram<u64>,
     tally: ArrivalTally,
-    last: Duration,
 }
 
 /// Sends and receives until the plan is over and everything accepted was received.
@@ -194,10 +176,7 @@ pub fn warm_up(options: &Options, plan: &StreamPlan) -> Result<DeliveryAudit, Be
 
 /// The same as `run`, but latencies count only for images that are due from `timed` on. The audit covers all.
 pub fn run_timing(options: &Options, plan: &StreamPlan, timed: Duration) -> Result<StreamOutcome, BenchError> {
-    let address = |_, name: &str, to: &str| {
-        let to = plan.remote.as_ref().map_or_else(|| to.to_owned(), |remote| format!("{to}@{}", remote.link));
-        (Description::named(name), to)
-    };
+    let address = |_, name: &str, to: &str| (Description::named(name), to.to_owned());
     run_addressed(options, plan, timed, &address)
 }
 
@@ -229,7 +208,6 @@ fn judge(sent: Vec<SenderResult>, received: &[ReceiverResult]) -> StreamOutcome 
         accepted: histogram(),
         delivered: histogram(),
         times: Vec::new(),
-        delivered_in: received.iter().map(|one| one.last).max().unwrap_or_default(),
         bytes: 0,
         audit: DeliveryAudit::default(),
     };
@@ -319,11 +297,9 @@ impl StreamState<'_> {
 
     fn receive(&self, name: &str, is_over: &AtomicBool) -> Result<ReceiverResult, BenchError> {
         let plan = self.plan;
-        let options = plan.remote.as_ref().map_or(self.options, |remote| &remote.options);
-        let mut inbox = Inbox::open(options.clone(), name).map_err(BenchError::from_cause)?;
+        let mut inbox = Inbox::open(self.options.clone(), name).map_err(BenchError::from_cause)?;
         let checksums: Vec<u64> = plan.contents.iter().map(|content| crc64(content)).collect();
-        let mut received =
-            ReceiverResult { latencies: histogram(), tally: ArrivalTally::default(), last: Duration::ZERO };
+        let mut received = ReceiverResult { latencies: histogram(), tally: ArrivalTally::default() };
         let mut over_since = None;
         // Hundreds of receivers that poll ten times a second would be a load of their own.
         let look = Duration::from_millis(2 * plan.receivers.len().clamp(50, 500) as u64);
@@ -331,10 +307,7 @@ impl StreamState<'_> {
             let Some(delivery) = inbox.receive(look).map_err(BenchError::from_cause)? else {
                 if is_over.load(Ordering::Acquire) {
                     let since = *over_since.get_or_insert_with(Instant::now);
-                    // From another cluster, images may still come.
-                    let mut is_done = || inbox.is_caught_up(Duration::from_secs(5)).unwrap_or(false);
-                    let is_near = plan.remote.is_none();
-                    if is_near && is_done() || since.elapsed() > if is_near { MISSING_FOR } else { LINK_QUIET } {
+                    if inbox.is_caught_up(Duration::from_secs(5)).unwrap_or(false) || since.elapsed() > MISSING_FOR {
                         break;
                     }
                 }
@@ -348,7 +321,7 @@ impl StreamState<'_> {
             };
             let parts: Vec<u64> = delivery.head.name.split('.').filter_map(|part| part.parse().ok()).collect();
             if let &[sender, turn, content, due] = &parts[..] {
-                received.last = self.record(&mut received.latencies, Duration::from_nanos(due));
+                self.record(&mut received.latencies, Duration::from_nanos(due));
                 let is_right = checksums.get(content as usize) == Some(&crc64(&delivery.bytes));
                 received.tally.note_number(sender as usize, turn, is_right);
             }

@@ -94,7 +94,6 @@ fn bad_arguments_are_refused_before_a_node_starts() {
         ("interfaces --source missing", "name the top of a checkout"),
         ("builds --beside missing", "missing is not a file"),
         ("scaling --size 0", "--size"),
-        ("uploads --size 1K,0", "--size"),
         ("scaling --bandwidth 20Mbit --seconds 0", "--seconds 1 or more"),
         ("scaling --bandwidth 20Mbit --size 5M", "--seconds 70 or more"),
         ("scaling --bandwidth 20Mbit --copies 5", "lower --copies"),
@@ -109,7 +108,7 @@ fn bad_arguments_are_refused_before_a_node_starts() {
 #[test]
 fn closed_pipe_changes_no_exit_code_but_a_full_disk_does() {
     let dir = tempfile::tempdir().unwrap();
-    let brief = "placement --nodes 8 --clients 100 --receivers 10";
+    let brief = "ceiling --size 1K --in-flight 2 --seconds 0.1";
     let closed = || io::pipe().unwrap().1;
     for (words, code) in [(brief, 0), ("images --rate 0", 1)] {
         assert_eq!(bench(dir.path(), words).stdout(closed()).stderr(closed()).status().unwrap().code(), Some(code));
@@ -121,7 +120,7 @@ fn closed_pipe_changes_no_exit_code_but_a_full_disk_does() {
 #[test]
 fn only_an_unoptimised_build_warns_of_its_figures() {
     let dir = tempfile::tempdir().unwrap();
-    let ran = cluster::run(bench(dir.path(), "placement --nodes 8 --clients 100 --receivers 10")).ok();
+    let ran = cluster::run(bench(dir.path(), "ceiling --size 1K --in-flight 2 --seconds 0.1")).ok();
     assert_eq!(ran.stderr.contains("this build is unoptimised"), cfg!(debug_assertions), "{}", ran.stderr);
 }
 

@@ -85,7 +85,7 @@ fn only_main_names_a_command() {
 
 #[test]
 fn no_command_of_bench_imports_another() {
-    check_only_main_names_a_command("bench/src", "commands", 21);
+    check_only_main_names_a_command("bench/src", "commands", 18);
 }
 
 #[test]
