@@ -178,7 +178,8 @@ class Bench:
         return [self.run_unannounced(command) for _ in range(runs)]
 
     def run_unannounced(self, command: str) -> Any:
-        result = self.result_of([self.programs / "bench", *(self.paths.get(word, word) for word in command.split())])
+        words = [self.paths.get(word, word) for word in command.split()]
+        result = self.result_of([self.programs / "bench", *words, "--local"])
         self.shapes += [each["shape"] for each in result.get("points", [result])]
         return result
 
@@ -233,7 +234,7 @@ def percentiles_of_runs(latencies: list[Any]) -> list[str]:
 
 def commits(bench: Bench) -> str:
     rows = []
-    results = bench.repeat("commit --as-deployed --rate 1000,10000 --seconds 3", COMMIT_RUNS)
+    results = bench.repeat("commit --rate 1000,10000 --seconds 3", COMMIT_RUNS)
     for steps in zip(*(result["steps"] for result in results)):
         overloaded = sum(bool(step["unsent"]) for step in steps)
         load = f"{steps[0]['rate']:,.0f}" + (f", overloaded in {overloaded}" if overloaded else "") + incidents(*results)
@@ -247,7 +248,7 @@ def commits(bench: Bench) -> str:
 def images(bench: Bench) -> str:
     rows = []
     for size, in_flight in IMAGES:
-        result = bench.run(f"images --as-deployed --size {size} --in-flight {in_flight} --seconds 20")
+        result = bench.run(f"images --size {size} --in-flight {in_flight} --seconds 20")
         step = result["steps"][0]
         load = f"{size[:-1]} {size[-1]}iB × {in_flight}" + incidents(result)
         rate = step["images_per_second"]
@@ -260,7 +261,7 @@ def failover(bench: Bench) -> str:
     rows = []
     for fault, flags in [("killed", "--kills 5"), ("frozen", "--silent --kills 3")]:
         # A third series follows if Python can import the module.
-        series = bench.run(f"failover --as-deployed {flags}")["series"][:2]
+        series = bench.run(f"failover {flags}")["series"][:2]
         rows.append([fault, *(f"{each['median_ms']:,.0f} ({each['max_ms']:,.0f})" for each in series)])
     return table(["failover, ms: median (longest)", "the leader", "the node that delivers"], rows)
 

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 def ceiling(bench: Path, folder: Path, image_bytes: int, in_flight: int) -> float:
     """Images a second with only their transfers and durable writes."""
+    in_flight = min(in_flight, (128 << 20) // image_bytes)  # the widest window of the ceiling
     command = [str(bench), "ceiling", f"--dir={folder}", f"--size={image_bytes}", f"--in-flight={in_flight}", "--seconds=1"]
     return float(subprocess.run(command, stdout=subprocess.PIPE, check=True, timeout=120).stdout.split()[0])
 

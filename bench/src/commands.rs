@@ -18,6 +18,7 @@ pub mod history;
 pub mod http;
 pub mod images;
 pub mod interfaces;
+pub mod merge;
 pub mod node;
 pub mod scaling;
 pub mod watch;

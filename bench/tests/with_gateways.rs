@@ -129,7 +129,7 @@ fn folders_are_sent_and_received_by_each_route() {
 #[test]
 fn watched_folder_sends_each_file_once() {
     let expected = ["--watch --remove", "50 new files were accepted", "idle CPU", "lost 0, duplicates 0"];
-    check_text("watch --files 4 --rounds 1 --staying 10 --scans 1 --as-deployed", &expected);
+    check_text("watch --files 4 --rounds 1 --staying 10 --scans 1", &expected);
 }
 
 #[test]

@@ -5,7 +5,8 @@
 mod script;
 
 fn check(steps: &str) {
-    script::Site::new(env!("CARGO_BIN_EXE_bench")).run(steps);
+    // The site sets HELIO_NODES, with which `bench` asks for `--local`. The steps themselves do not need it.
+    script::Site::new(env!("CARGO_BIN_EXE_bench")).run(&format!("= HELIO_NODES\n{steps}"));
 }
 
 #[test]

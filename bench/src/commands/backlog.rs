@@ -24,6 +24,7 @@ use crate::report::progress::ProgressGuard;
 use crate::report::shape;
 use crate::traffic::bulk_fill::BulkFill;
 use crate::traffic::receiving::InboxReader;
+use crate::values::{self, TypedFlags};
 
 /// Time limit for a request to the cluster.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -43,25 +44,25 @@ const MISSED_MAX: u64 = 1_000_000;
 #[derive(Args, Debug)]
 pub struct BacklogArguments {
     /// Images to send.
-    #[arg(long, default_value_t = 100_000, value_name = "N")]
+    #[arg(long, default_value_t = 100_000, value_name = "N", value_parser = values::count::<u64>(1_000_000_000))]
     images: u64,
     /// Size of each image.
-    #[arg(long, default_value_t = 100, value_name = "SIZE", value_parser = proto::units::size::<usize>)]
+    #[arg(long, default_value_t = 100, value_name = "SIZE", value_parser = values::image_size)]
     size: usize,
     /// Receivers; each image goes to one of them, in turn.
-    #[arg(long, default_value_t = 50, value_name = "N")]
+    #[arg(long, default_value_t = 50, value_name = "N", value_parser = values::count::<usize>(100_000))]
     receivers: usize,
     /// Senders that work at the same time.
-    #[arg(long, default_value_t = 4, value_name = "N")]
+    #[arg(long, default_value_t = 4, value_name = "N", value_parser = values::count::<u64>(1024))]
     senders: u64,
     /// How long to measure commits.
-    #[arg(long, default_value_t = 20.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
+    #[arg(long, default_value_t = 20.0, value_name = "SECONDS", value_parser = values::seconds(1.0..=3600.0))]
     seconds: f64,
     /// Receive all images instead, and show what is left on disk.
     #[arg(long)]
     receive: bool,
     /// With --receive: send and receive all images this many times.
-    #[arg(long, value_name = "N", default_value_t = 1, requires = "receive")]
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = values::count::<u64>(1000))]
     turns: u64,
     /// Give each image a path and three labels.
     #[arg(long)]
@@ -74,6 +75,7 @@ pub struct BacklogArguments {
     helio: Option<PathBuf>,
     /// Cores of each node.
     #[arg(long, default_value_t = 1, value_name = "N")]
+    #[arg(value_parser = values::count::<u16>(proto::limits::CORES_MAX as u64))]
     cores: u16,
     /// Directories for images on each node, with its data directory.
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=16))]
@@ -83,13 +85,20 @@ pub struct BacklogArguments {
     dir: PathBuf,
 }
 
+impl BacklogArguments {
+    pub fn refuse_unused(&self, typed: &TypedFlags<'_>) -> Result<(), BenchError> {
+        typed.only_if(self.receive, &["turns"], "without --receive")?;
+        typed.only_if(!self.receive && !self.starts, &["seconds"], "with --receive or --starts")
+    }
+}
+
 /// Measures and prints.
 pub fn run(arguments: &BacklogArguments) -> Result<(), BenchError> {
-    let names: Vec<String> = (1..=arguments.receivers.max(1)).map(|number| format!("receiver-{number}")).collect();
+    let names: Vec<String> = (1..=arguments.receivers).map(|number| format!("receiver-{number}")).collect();
     let mut testbed = start(arguments, &names)?;
     shape::print(cluster::Shape { drives: arguments.drives, ..shape::plain(arguments.cores) });
     let empty_bytes = disk_bytes(testbed.cluster.folder());
-    for _ in 0..arguments.turns.max(1) {
+    for _ in 0..arguments.turns {
         let mut images = arguments.images;
         grow(&testbed, arguments, &names)?;
         describe(&mut testbed)?;
@@ -242,7 +251,7 @@ fn commits(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), Be
     };
     let mut probes = ProbeLoad::connect(&testbed.cluster.options_of(leader, TIMEOUT), CoreSelector::Any)
         .map_err(BenchError::from_cause)?;
-    let duration = Duration::from_secs_f64(arguments.seconds.clamp(1.0, 3600.0));
+    let duration = Duration::from_secs_f64(arguments.seconds);
     let plan = ProbePlan { in_flight: IN_FLIGHT, payload_bytes: 150, duration, count_max: None };
     let own = load::own_and(&testbed.process_ids());
     let before = CpuSnapshot::now(&own);

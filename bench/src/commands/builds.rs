@@ -12,17 +12,19 @@ use serde_json::{Value, json};
 use crate::failure::{BenchError, failed};
 use crate::harness::programs;
 use crate::measure::leader::{self, LeaderRole};
+use crate::measure::pace::Pace;
 use crate::measure::rounds;
 use crate::report::numbers::{name_of, print_table};
 use crate::report::spread::FigureSpread;
 use crate::report::{incidents, progress, shape};
-use crate::traffic::commits::generator::{self, CommitPlan};
+use crate::traffic::commits::generator;
 use crate::traffic::commits::probes::ProbeClient;
 use crate::traffic::interfaces::arguments::SiteArguments;
 use crate::traffic::interfaces::batch::Batch;
 use crate::traffic::interfaces::modules::Interpreters;
 use crate::traffic::interfaces::{Interface, Interfaces, site};
 use crate::traffic::stream::{self, StreamPlan};
+use crate::values::{self, TypedFlags};
 
 const SMALL_BYTES: usize = 4 << 10;
 /// As in `bench commit`.
@@ -51,13 +53,13 @@ pub struct BuildsArguments {
     #[arg(long, default_value_t = 9, value_name = "N", value_parser = value_parser!(u16).range(1..=999))]
     turns: u16,
     /// Length of each turn, after a warm-up; at most 30.
-    #[arg(long, default_value_t = 1.5, value_name = "SECONDS", value_parser = proto::units::seconds)]
+    #[arg(long, default_value_t = 1.5, value_name = "SECONDS", value_parser = values::seconds(0.05..=30.0))]
     seconds: f64,
     #[command(flatten)]
     site: SiteArguments,
 }
 
-#[derive(Clone, Copy, Debug, ValueEnum)]
+#[derive(Clone, Copy, Debug, ValueEnum, PartialEq, Eq)]
 enum BuildsRow {
     /// Images of 4 KiB, 1,024 in flight
     #[value(name = "4Kx1024")]
@@ -110,11 +112,19 @@ struct RowRates {
     rates: [Vec<f64>; 2],
 }
 
+impl BuildsArguments {
+    pub fn refuse_unused(&self, typed: &TypedFlags<'_>) -> Result<(), BenchError> {
+        let has = |row| self.rows.is_empty() || self.rows.contains(&row);
+        let has_python = has(BuildsRow::PythonOutputs);
+        let has_typescript = has(BuildsRow::TypescriptOutputs);
+        typed.only_if(has_python, &["python"], "in these rows")?;
+        typed.only_if(has_typescript, &["node"], "in these rows")?;
+        typed.only_if(has_python || has_typescript, &["source", "beside_source"], "in these rows")
+    }
+}
+
 /// Measures and prints.
 pub fn run(arguments: &BuildsArguments) -> Result<(), BenchError> {
-    if arguments.seconds == 0.0 || arguments.seconds > 30.0 {
-        return Err("--seconds is above 0, and at most 30: for a longer run, raise --turns".into());
-    }
     let site = &arguments.site;
     let programs = programs::builds(site.helio.as_deref(), [arguments.beside.as_path()])?;
     let beside_source = arguments.beside_source.as_deref();
@@ -155,7 +165,7 @@ pub fn run(arguments: &BuildsArguments) -> Result<(), BenchError> {
 
 fn measure(arguments: &BuildsArguments, builds: &mut [Build; 2], row: BuildsRow) -> Result<RowRates, BenchError> {
     let name = name_of(&row);
-    let duration = Duration::from_secs_f64(arguments.seconds.max(0.05));
+    let duration = Duration::from_secs_f64(arguments.seconds);
     let mut rates = [Vec::new(), Vec::new()];
     let mut outputs = [None, None];
     for turn in 0..usize::from(arguments.turns) {
@@ -169,7 +179,7 @@ fn measure(arguments: &BuildsArguments, builds: &mut [Build; 2], row: BuildsRow)
                     build.images(&StreamPlan { senders, connects_first: true, ..plan })
                 }
                 RowLoad::Outputs(interface) => build.outputs(interface, &inbox, duration, &mut outputs[at]),
-                RowLoad::Commits { in_flight } => build.commits(CommitPlan { in_flight, rate: None, duration }),
+                RowLoad::Commits { in_flight } => build.commits(Pace { in_flight, rate: None, duration }),
             };
             let cleared = rate.and_then(|rate| build.clear(&inbox).map(|()| rate));
             rates[at].push(cleared.map_err(failed(&format!("{name}, {}", build.program.display())))?);
@@ -249,13 +259,13 @@ impl Build {
         rate_of(*count.insert(fitting))
     }
 
-    fn commits(&self, plan: CommitPlan) -> Result<f64, BenchError> {
+    fn commits(&self, plan: Pace) -> Result<f64, BenchError> {
         let options = &self.interfaces.site.testbed.options;
         let status = incidents::newest_status(options).ok_or("the cluster has no leader now; try again")?;
         let leader = status.ring.member(status.leader).ok_or("the leader is no member")?;
-        let mut probes = ProbeClient::connect(&leader.client_address, options, RECORD_BYTES)?;
-        let warm_up = CommitPlan { duration: plan.duration / 4, ..plan };
-        let outcome = generator::run(&mut probes, warm_up).and_then(|_| generator::run(&mut probes, plan));
+        let mut probes = ProbeClient::connect(&leader.client_address, options)?;
+        let mut commit = |pace| generator::run(&mut probes, pace, &[RECORD_BYTES], |_, _| {});
+        let outcome = commit(plan.warm_up()).and_then(|_| commit(plan));
         for (reason, count) in &probes.refusals {
             incidents::on_refusals(*count, reason);
         }

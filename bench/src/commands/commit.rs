@@ -1,36 +1,39 @@
 //! `bench commit`: the latency and throughput of committing and applying small records to the Raft log.
 //!
 //! A probe goes the same way as the request to send an image, but without chunks and inbox: to the leader (through a
-//! follower with `--via any`), appended, replicated, synced on a majority, applied, answered. After each load, a
-//! baseline gets the same one for as long: it shows what this machine's disk and scheduler do to any replicated log.
+//! follower with `--via any`), appended, replicated, synced on a majority, applied, answered. After each load on
+//! started nodes, a baseline gets the same one. It shows what this machine does to any replicated log.
 
 mod baseline;
 mod report;
 
-use std::io;
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::ArgPredicate;
 use clap::{Args, ValueEnum};
-use cluster::Shape;
 use cluster::wait::poll;
+use heliograph::Options;
 use heliograph::limits::PROBES_IN_FLIGHT_MAX;
-use heliograph::{Options, Routing};
 use proto::client::NodeStatus;
-use proto::limits::PROBE_BYTES_MAX;
+use proto::limits::{CORES_MAX, PROBE_BYTES_MAX};
 
 use self::baseline::Baseline;
 use self::report::{CommitCosts, CommitMeasurement, CommitReport, CommitStep, RequestPath};
 use crate::failure::{BenchError, failed};
-use crate::harness::testbed::{Testbed, TestbedLayout};
-use crate::measure::load::{self, CpuSnapshot};
+use crate::harness::subject::{ShapeArguments, Subject};
+use crate::harness::testbed::Testbed;
 use crate::measure::loopback;
+use crate::measure::pace::Pace;
+use crate::measure::period::{self, PaceOutcome, PeriodPlan};
+use crate::measure::steps::{StepArguments, Steps};
+use crate::measure::timeline::Series;
 use crate::report::numbers::{at_us, name_of};
 use crate::report::{incidents, output, progress, shape};
-use crate::traffic::commits::generator::{self, CommitPlan, CommitService};
+use crate::traffic::commits::generator::{self, CommitService};
 use crate::traffic::commits::probes::ProbeClient;
+use crate::values::{self, SizeRange, TypedFlags};
 
 /// Single flushes that are timed before and after the steps.
 const FLUSH_SAMPLES: usize = 1000;
@@ -48,21 +51,26 @@ pub struct CommitArguments {
     /// The node that gets the requests: the `leader`, or `any` for a follower that forwards them.
     #[arg(long, default_value = "leader", hide_possible_values = true)]
     via: Via,
-    /// Size of each record, at most 1024.
-    #[arg(long, default_value_t = 150, value_name = "SIZE", value_parser = proto::units::size::<usize>)]
-    size: usize,
-    /// Requests in flight; each number is measured by itself. With --rate, it is an upper limit and
-    /// defaults to 1024.
+    /// Size of each record, at most 1024, or a range such as 64..1024.
+    #[arg(long, default_value = "150", value_name = "SIZE", value_parser = SizeRange::parse)]
+    size: SizeRange,
+    /// Requests in flight; each number is measured by itself. With --rate or --p99-below, it is an upper limit and
+    /// defaults to 1024. With --start-at alone, it defaults to 64.
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256", value_name = "N,...")]
+    #[arg(value_parser = values::count::<usize>(PROBES_IN_FLIGHT_MAX as u64))]
     #[arg(default_value_if("rate", ArgPredicate::IsPresent, "1024"))]
+    #[arg(default_value_if("p99_below", ArgPredicate::IsPresent, "1024"))]
+    #[arg(default_value_if("start_at", ArgPredicate::IsPresent, "64"))]
     in_flight: Vec<usize>,
     /// Send this many requests a second, however long they take; each rate is measured by itself. Latencies then count
     /// from the moment at which each request was due.
     #[arg(long, value_delimiter = ',', value_name = "N,...", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Vec<u32>,
-    /// How long to measure each number, after a warm-up of a quarter of that time. The baseline takes as long again.
-    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
+    /// How long to measure each load, after a warm-up of a quarter of that time. A baseline takes as long again.
+    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = values::seconds(0.05..=3600.0))]
     seconds: f64,
+    #[command(flatten)]
+    shape: ShapeArguments,
     /// Directory for the data of started nodes, and for the baseline.
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
     #[arg(help_heading = "Started nodes")]
@@ -71,20 +79,11 @@ pub struct CommitArguments {
     #[arg(long, default_value = "auto", hide_possible_values = true, help_heading = "Started nodes")]
     flush: FlushMode,
     /// Cores of each started node.
-    #[arg(long, default_value_t = 1, value_name = "N", help_heading = "Started nodes")]
-    cores: u16,
-    /// Start the nodes as users deploy them: with keys, the default history, and the default cores.
-    #[arg(long, conflicts_with_all = ["nodes", "cores"], help_heading = "Started nodes")]
-    as_deployed: bool,
-    /// Print JSON.
-    #[arg(long, help_heading = "Output")]
-    json: bool,
-    /// Also write a page with the latency curves.
-    #[arg(long, value_name = "FILE", help_heading = "Output")]
-    html: Option<PathBuf>,
-    /// Also write the latencies of each second, as an HdrHistogram interval log (version 1.3, in nanoseconds).
-    #[arg(long, value_name = "FILE", help_heading = "Output")]
-    interval_log: Option<PathBuf>,
+    #[arg(long, value_name = "N", value_parser = values::count::<u16>(CORES_MAX as u64))]
+    #[arg(conflicts_with = "as_deployed", help_heading = "Started nodes")]
+    cores: Option<u16>,
+    #[command(flatten)]
+    steps: StepArguments,
 }
 
 /// The node that the requests go to.
@@ -107,47 +106,55 @@ pub enum FlushMode {
     Direct,
 }
 
-/// The cluster under test.
-struct CommitCluster {
-    // The nodes that this program started. Dropping it ends them.
-    started: Option<Testbed>,
-    shape: Shape,
-    options: Options,
-    processes: Vec<u32>,
+impl CommitArguments {
+    pub fn refuse_unused(&self, typed: &TypedFlags<'_>) -> Result<(), BenchError> {
+        let starts_nodes = self.nodes.is_empty();
+        typed.only_if(starts_nodes, &["bare", "as_deployed", "dir", "flush", "cores"], "with --nodes")?;
+        typed.only_if(!starts_nodes, &["start_at"], "without --nodes")
+    }
+
+    fn paces(&self) -> Vec<Pace> {
+        let duration = Duration::from_secs_f64(self.seconds);
+        let mut rates = Vec::from_iter(self.rate.iter().map(|rate| Some(f64::from(*rate))));
+        if rates.is_empty() {
+            rates.push(None);
+        }
+        let with_each_rate = |&in_flight: &usize| rates.iter().map(move |&rate| Pace { in_flight, rate, duration });
+        self.in_flight.iter().flat_map(with_each_rate).collect()
+    }
 }
 
 /// Measures and prints.
 pub fn run(arguments: &CommitArguments) -> Result<(), BenchError> {
-    if arguments.size > PROBE_BYTES_MAX {
+    if arguments.size.max > PROBE_BYTES_MAX {
         return Err(BenchError::Check(format!("--size {}: at most {PROBE_BYTES_MAX}", arguments.size)));
     }
-    if arguments.html.is_some() && arguments.html == arguments.interval_log {
-        return Err(BenchError::Check("--html and --interval-log name the same file: give each its own".to_owned()));
-    }
-    output::prepare_file(arguments.html.as_deref())?;
-    output::prepare_file(arguments.interval_log.as_deref())?;
-    let before = single_operations(&arguments.dir)?;
-    let waiting = "waiting for the cluster; `helio status` says why";
-    progress::stage(if arguments.nodes.is_empty() { "preparing the cluster" } else { waiting });
-    let mut subject = if arguments.nodes.is_empty() { start(arguments) } else { running(arguments) }?;
+    arguments.steps.prepare(&arguments.paces())?;
+    let starts_nodes = arguments.nodes.is_empty();
+    let before = if starts_nodes { Some(single_operations(&arguments.dir)?) } else { None };
+    let mut subject = if starts_nodes { start(arguments) } else { Subject::running(&arguments.nodes) }?;
     let steps = steps(arguments, &subject)?;
     subject.started.iter_mut().try_for_each(Testbed::stop)?;
+    let costs = match before {
+        Some(before) => Some([before, single_operations(&arguments.dir)?]),
+        None => None,
+    };
     let report = CommitReport {
         shape: subject.shape,
         size: arguments.size,
         via: name_of(&arguments.via),
         seconds: arguments.seconds,
-        has_started_nodes: subject.started.is_some(),
-        costs: [before, single_operations(&arguments.dir)?],
-        steps,
+        costs,
+        steps: steps.all,
+        search: steps.search,
     };
-    if arguments.json {
+    if arguments.steps.json {
         shape::print_json(subject.shape, report.json());
     } else {
         report.print();
     }
-    output::write_file(arguments.html.as_deref(), || report.html())?;
-    output::write_file(arguments.interval_log.as_deref(), || report.interval_log())
+    output::write_file(arguments.steps.html.as_deref(), || report.html())?;
+    output::write_file(arguments.steps.interval_log.as_deref(), || report.interval_log())
 }
 
 fn single_operations(dir: &Path) -> Result<CommitCosts, BenchError> {
@@ -159,22 +166,11 @@ fn single_operations(dir: &Path) -> Result<CommitCosts, BenchError> {
     Ok(CommitCosts { flush: p50(flush), direct: p50(direct), round_trip: at_us(&trips, 50.0) })
 }
 
-fn start(arguments: &CommitArguments) -> Result<CommitCluster, BenchError> {
-    let mut layout = TestbedLayout::new(&arguments.dir, arguments.cores)?.deployed(arguments.as_deployed);
+fn start(arguments: &CommitArguments) -> Result<Subject, BenchError> {
+    progress::stage("preparing the cluster");
+    let mut layout = arguments.shape.layout(&arguments.dir, arguments.cores)?;
     layout.setup.settings.push(format!("flush = {:?}", name_of(&arguments.flush)));
-    let started = layout.start()?;
-    let processes = load::own_and(&started.process_ids());
-    let options = started.cluster.options(Routing::Fixed, TIMEOUT);
-    Ok(CommitCluster { shape: started.shape, started: Some(started), options, processes })
-}
-
-fn running(arguments: &CommitArguments) -> Result<CommitCluster, BenchError> {
-    let mut options = crate::harness::keys::options_for(&arguments.nodes);
-    options.deadline = Some(TIMEOUT);
-    let shape = shape::of_cluster(&options).map_err(BenchError::from_cause)?;
-    let options = incidents::watch_running(&options);
-    // The nodes may be on other machines: their CPU time counts as that of other processes.
-    Ok(CommitCluster { started: None, shape, options, processes: vec![std::process::id()] })
+    layout.start().map(Subject::from_testbed)
 }
 
 /// Gets a node's status, and retries during an election.
@@ -190,50 +186,57 @@ fn address_for(arguments: &CommitArguments, options: &Options, status: &NodeStat
         heliograph::status_of(address, options.key.as_ref(), options.cluster, TIMEOUT)
             .is_ok_and(|own| own.node != leader.node)
     };
-    let follower = match arguments.via {
-        Via::Leader => None,
+    let address = match arguments.via {
+        Via::Leader => Some(&leader.client_address),
         Via::Any => arguments.nodes.iter().chain(&options.nodes).find(is_follower),
     };
-    Ok(follower.unwrap_or(&leader.client_address).clone())
+    Ok(address.ok_or("--via any needs a follower, and none answers: leave the flag out")?.clone())
 }
 
-fn plans(arguments: &CommitArguments) -> Vec<CommitPlan> {
-    let duration = Duration::from_secs_f64(arguments.seconds.clamp(0.05, 3600.0));
-    let rates = if arguments.rate.is_empty() { vec![None] } else { arguments.rate.iter().copied().map(Some).collect() };
-    let windows = arguments.in_flight.iter().map(|&in_flight| in_flight.clamp(1, PROBES_IN_FLIGHT_MAX));
-    windows.flat_map(|in_flight| rates.iter().map(move |&rate| CommitPlan { in_flight, rate, duration })).collect()
-}
-
-fn steps(arguments: &CommitArguments, subject: &CommitCluster) -> Result<Vec<CommitStep>, BenchError> {
+fn steps(arguments: &CommitArguments, subject: &Subject) -> Result<Steps<CommitStep>, BenchError> {
     // All steps share one baseline: removing its files could stall the disk during the next step.
-    let mut baseline = Baseline::start(&arguments.dir, arguments.size).map_err(failed("the baseline"))?;
+    let mut baseline = None;
+    if !subject.is_remote() && arguments.steps.p99_below.is_none() {
+        baseline = Some(Baseline::start(&arguments.dir).map_err(failed("the baseline"))?);
+    }
     // Otherwise Linux wakes this thread up to 50 µs after a request is due. The running nodes keep their slack.
     _ = rustix::thread::set_current_timer_slack(NonZero::new(1));
-    let plans = plans(arguments);
-    let mut steps = Vec::new();
-    for (number, &plan) in (1..).zip(&plans) {
-        let stage = format!("step {number} of {}: {plan}", plans.len());
-        progress::stage(format!("{stage}, cluster"));
-        let before = status(&subject.options)?;
-        let address = address_for(arguments, &subject.options, &before)?;
-        let mut probes = ProbeClient::connect(&address, &subject.options, arguments.size)?;
-        let cluster = measure(&mut probes, plan, &subject.processes).map_err(failed(&address));
+    let options = Options { nodes: subject.members.clone(), ..subject.options.clone() };
+    let sizes = arguments.size.sizes();
+    let start_at = arguments.steps.start_at;
+    arguments.steps.run(&arguments.paces(), |pace| {
+        period::wait_to_connect(start_at, pace.warm_up().duration);
+        let before = status(&options)?;
+        let address = address_for(arguments, &options, &before)?;
+        let mut probes = ProbeClient::connect(&address, &options)?;
+        let plan = PeriodPlan { pace, series: &[Series::Cluster], start_at };
+        let cluster = measure(&mut probes, subject, &plan, &sizes).map_err(failed(&address));
         for (reason, count) in &probes.refusals {
             incidents::on_refusals(*count, reason);
         }
         let cluster = cluster?;
-        let elections = status(&subject.options)?.term.0.saturating_sub(before.term.0);
+        let elections = status(&options)?.term.0.saturating_sub(before.term.0);
         let route = RequestPath { node: probes.node, leader: before.leader, elections };
-        progress::stage(format!("{stage}, baseline"));
-        let baseline = measure(&mut baseline, plan, &subject.processes).map_err(failed("the baseline"))?;
-        steps.push(CommitStep { plan, route, cluster, baseline });
-    }
-    Ok(steps)
+        let Some(baseline) = &mut baseline else { return Ok(CommitStep { route, cluster, baseline: None }) };
+        progress::stage(format!("{pace}, baseline"));
+        let plan = PeriodPlan { series: &[Series::Baseline], ..plan };
+        let baseline = measure(baseline, subject, &plan, &sizes).map_err(failed("the baseline"))?;
+        Ok(CommitStep { route, cluster, baseline: Some(baseline) })
+    })
 }
 
-fn measure(service: &mut dyn CommitService, plan: CommitPlan, processes: &[u32]) -> io::Result<CommitMeasurement> {
-    generator::run(service, CommitPlan { duration: plan.duration / 4, ..plan })?;
-    let before = CpuSnapshot::now(processes);
-    let outcome = generator::run(service, plan)?;
-    Ok(CommitMeasurement { outcome, load: before.until(CpuSnapshot::now(processes)) })
+fn measure(
+    service: &mut dyn CommitService,
+    subject: &Subject,
+    plan: &PeriodPlan<'_>,
+    sizes: &[usize],
+) -> Result<CommitMeasurement, BenchError> {
+    generator::run(service, plan.pace.warm_up(), sizes, |_, _| {}).map_err(BenchError::from_cause)?;
+    let (outcome, period) = period::measure(subject, plan, |timeline| {
+        let on_commit = |latency, bytes| timeline.record(plan.series[0], latency, bytes);
+        let outcome = generator::run(service, plan.pace, sizes, on_commit).map_err(BenchError::from_cause)?;
+        let paced = PaceOutcome { offered_for: plan.pace.duration, unsent: outcome.unsent };
+        Ok((outcome, paced))
+    })?;
+    Ok(CommitMeasurement { outcome, period })
 }

@@ -32,6 +32,7 @@ use crate::traffic::audit::DeliveryAudit;
 use crate::traffic::receiving::InboxReader;
 use crate::traffic::sending::keep_in_flight;
 use crate::traffic::stream::{self, StreamPlan};
+use crate::values;
 
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// The receiver of the images that wait.
@@ -54,13 +55,14 @@ pub struct CopiesArguments {
     #[arg(long, default_value = "768M", value_name = "SIZE", value_parser = proto::units::size::<usize>)]
     stored: usize,
     /// Size of each of them.
-    #[arg(long, default_value = "1M", value_name = "SIZE", value_parser = proto::units::size::<usize>)]
+    #[arg(long, default_value = "1M", value_name = "SIZE", value_parser = values::image_size)]
     stored_size: usize,
     /// Size of each image of the sender.
-    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = proto::units::size::<usize>)]
+    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = values::image_size)]
     size: usize,
     /// Images in flight of the sender; each number is measured by itself.
     #[arg(long, value_delimiter = ',', default_value = "1,16", value_name = "N,...")]
+    #[arg(value_parser = values::count::<usize>(values::IN_FLIGHT_MAX))]
     in_flight: Vec<usize>,
     /// Send at this part of the rate that the most images in flight reach, instead of as fast as possible.
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100))]
@@ -69,7 +71,7 @@ pub struct CopiesArguments {
     #[arg(long, value_name = "PROGRAM")]
     helio: Option<PathBuf>,
     /// How long to measure each number, alone and beside the copying; less if --stored does not last so long.
-    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
+    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = values::seconds(0.01..=3600.0))]
     seconds: f64,
     /// Turns of each.
     #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100))]
@@ -109,6 +111,9 @@ struct NodeLoss {
 
 /// Measures and prints.
 pub fn run(arguments: &CopiesArguments) -> Result<(), BenchError> {
+    if arguments.stored < arguments.stored_size {
+        return Err("--stored must hold at least one image of --stored-size".into());
+    }
     let mut audit = DeliveryAudit::default();
     let mut turns: Vec<[Vec<SenderSample>; 2]> = arguments.in_flight.iter().map(|_| Default::default()).collect();
     let [write, copy, idle_bytes] = rounds::measure(arguments.rounds, |_| {
@@ -198,8 +203,8 @@ impl NodeLoss {
 
 /// The contents that the waiting images use in rotation, and the number of images. Each is named by its number.
 fn waiting(arguments: &CopiesArguments) -> ([Arc<Vec<u8>>; 3], usize) {
-    let size = arguments.stored_size.max(1);
-    ([1, 2, 3].map(|seed| bytes_of(seed, size)), arguments.stored.div_ceil(size).max(1))
+    let size = arguments.stored_size;
+    ([1, 2, 3].map(|seed| bytes_of(seed, size)), arguments.stored.div_ceil(size))
 }
 
 /// Sends the images that wait. Returns the nodes that store the last one.

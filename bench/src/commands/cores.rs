@@ -20,6 +20,7 @@ use crate::report::numbers::{at_us, histogram, measured_us, percentiles_json, pr
 use crate::report::{progress, shape};
 use crate::traffic::audit::DeliveryAudit;
 use crate::traffic::stream::{self, StreamPlan};
+use crate::values;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// Bytes of a record, as in `bench commit`.
@@ -31,16 +32,16 @@ const GOAL: f64 = 2.0 / 3.0;
 #[derive(Args, Debug)]
 pub struct CoresArguments {
     /// Size of each image.
-    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = proto::units::size::<usize>)]
+    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = values::image_size)]
     size: usize,
     /// How long to measure commits, and then images, in each turn.
-    #[arg(long, default_value_t = 1.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
+    #[arg(long, default_value_t = 1.0, value_name = "SECONDS", value_parser = values::seconds(0.1..=3600.0))]
     seconds: f64,
     /// The node's CPU. The one that takes the disk's interrupts is best [default: the last]
     #[arg(long, value_name = "N")]
     cpu: Option<usize>,
     /// Turns of each setting.
-    #[arg(long, default_value_t = 3, value_name = "N")]
+    #[arg(long, default_value_t = 3, value_name = "N", value_parser = values::count::<usize>(1000))]
     turns: usize,
     /// Directory for the node's data, which is removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
@@ -75,9 +76,9 @@ pub fn run(arguments: &CoresArguments) -> Result<(), BenchError> {
         images: histogram(),
         audit: DeliveryAudit::default(),
     });
-    for turn in 1..=arguments.turns.max(1) {
+    for turn in 1..=arguments.turns {
         for series in &mut all {
-            progress::stage(format!("{}, turn {turn} of {}", series.name, arguments.turns.max(1)));
+            progress::stage(format!("{}, turn {turn} of {}", series.name, arguments.turns));
             let mut layout = TestbedLayout::new(&arguments.dir, 1)?;
             layout.setup.nodes = 1;
             layout.setup.settings.clone_from(&series.settings);
@@ -101,7 +102,7 @@ pub fn run(arguments: &CoresArguments) -> Result<(), BenchError> {
 
 fn measure(arguments: &CoresArguments, testbed: &Testbed, series: &mut PinningSeries) -> Result<(), BenchError> {
     let options = &testbed.options;
-    let duration = Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0));
+    let duration = Duration::from_secs_f64(arguments.seconds);
     testbed.register(&["bench-0"])?;
     let mut load = ProbeLoad::connect(options, CoreSelector::Any).map_err(BenchError::from_cause)?;
     let probes = ProbePlan { in_flight: 1, payload_bytes: RECORD_BYTES, duration, count_max: None };

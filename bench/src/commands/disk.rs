@@ -17,6 +17,7 @@ use crate::measure::load::{CpuLoad, CpuSnapshot};
 use crate::measure::loopback;
 use crate::report::numbers::{PERCENTILES, at_us, percentiles_json, percentiles_json_of, print_table, round, shown};
 use crate::report::progress;
+use crate::values;
 
 /// Bytes moved to measure bandwidth.
 const BANDWIDTH_BYTES: u64 = 512 << 20;
@@ -37,7 +38,7 @@ pub struct DiskArguments {
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
     dir: PathBuf,
     /// Length of each measurement.
-    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
+    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = values::seconds(0.01..=600.0))]
     seconds: f64,
     /// Print JSON.
     #[arg(long)]
@@ -58,7 +59,7 @@ struct MachineLimits {
 
 /// Measures and prints.
 pub fn run(arguments: &DiskArguments) -> Result<(), BenchError> {
-    let limits = measure(&arguments.dir, Duration::from_secs_f64(arguments.seconds.clamp(0.05, 600.0)))?;
+    let limits = measure(&arguments.dir, Duration::from_secs_f64(arguments.seconds))?;
     if arguments.json {
         crate::report::output::say_json(limits.json());
     } else {

@@ -14,11 +14,13 @@ use serde_json::json;
 
 use crate::failure::BenchError;
 use crate::harness::programs;
-use crate::harness::testbed::{AS_DEPLOYED, Gateways, RECEIVER, Testbed, TestbedLayout};
+use crate::harness::subject::ShapeArguments;
+use crate::harness::testbed::{Gateways, RECEIVER, Testbed, TestbedLayout};
 use crate::report::{output, progress, shape};
 use crate::traffic::audit::DeliveryAudit;
 use crate::traffic::python;
 use crate::traffic::stream::{self, StreamPlan};
+use crate::values::{self, TypedFlags};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long images flow before a kill.
@@ -30,44 +32,46 @@ const ALL_SILENT: Duration = Duration::from_secs(8);
 /// Enough receiver names that each node is the home of at least one.
 const NAMES: u64 = 16;
 
-/// `bench failover`. Starts three nodes on loopback. Exit code 1 if an image was lost, changed, or came twice or out of order.
+/// `bench failover`. Exit code 1 if an image was lost, changed, or came twice or out of order.
 #[derive(Args, Debug)]
 pub struct FailoverArguments {
     /// Kills of leaders, and then as many of homes.
-    #[arg(long, default_value_t = 20, value_name = "N")]
+    #[arg(long, default_value_t = 20, value_name = "N", value_parser = values::count::<usize>(10_000))]
     kills: usize,
     /// Freeze each node instead, like a machine that loses power: its connections stay open, and nothing answers.
     #[arg(long, conflicts_with = "slow")]
     silent: bool,
     /// With --silent: a Python that can import the module `heliograph`. Without one, its row is not measured.
-    #[arg(long, default_value = "python3", value_name = "PROGRAM", requires = "silent")]
+    #[arg(long, default_value = "python3", value_name = "PROGRAM")]
     python: PathBuf,
     /// With --silent: the program `helio`, for the row of Python; by default the one beside this program.
-    #[arg(long, value_name = "FILE", requires = "silent")]
+    #[arg(long, value_name = "FILE")]
     helio: Option<PathBuf>,
     /// Instead of killing nodes, slow a follower and then the leader, and compare latencies with the healthy ones.
     #[arg(long, value_name = "WAYS", value_delimiter = ',', num_args = 0..=1, default_missing_value = "pauses,disk", conflicts_with = "kills")]
     slow: Vec<slow::Slowdown>,
     /// With --slow: images a second, of three senders together.
-    #[arg(long, default_value_t = 300, value_name = "N", requires = "slow", value_parser = clap::value_parser!(u32).range(3..))]
+    #[arg(long, default_value_t = 300, value_name = "N", value_parser = clap::value_parser!(u32).range(3..))]
     rate: u32,
     /// With --slow: how long each latency is measured.
-    #[arg(long, default_value = "10", value_name = "TIME", requires = "slow", value_parser = slow::duration)]
+    #[arg(long, default_value = "10", value_name = "TIME", value_parser = slow::duration)]
     seconds: Duration,
     /// Size of each image.
-    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = proto::units::size::<usize>)]
+    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = values::image_size)]
     size: usize,
     /// Images in flight.
-    #[arg(long, default_value_t = 16, value_name = "N")]
+    #[arg(long, default_value_t = 16, value_name = "N", value_parser = values::count::<usize>(values::IN_FLIGHT_MAX))]
     in_flight: usize,
     /// Directory for the nodes' data, which is removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
     dir: PathBuf,
     /// Cores of each node.
-    #[arg(long, default_value_t = 1, value_name = "N")]
-    cores: u16,
-    #[arg(long, help = AS_DEPLOYED, conflicts_with_all = ["slow", "cores"])]
-    as_deployed: bool,
+    #[arg(long, value_name = "N")]
+    #[arg(value_parser = values::count::<u16>(proto::limits::CORES_MAX as u64))]
+    #[arg(conflicts_with = "as_deployed", help_heading = "Started nodes")]
+    cores: Option<u16>,
+    #[command(flatten)]
+    shape: ShapeArguments,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -86,14 +90,21 @@ struct FailoverSeries {
     goal: Duration,
 }
 
+impl FailoverArguments {
+    pub fn refuse_unused(&self, typed: &TypedFlags<'_>) -> Result<(), BenchError> {
+        typed.only_if(self.silent, &["python", "helio"], "without --silent")?;
+        typed.only_if(!self.slow.is_empty(), &["rate", "seconds"], "without --slow")
+    }
+}
+
 /// Measures and prints.
 pub fn run(arguments: &FailoverArguments) -> Result<(), BenchError> {
     crate::report::incidents::plan_faults();
     if !arguments.slow.is_empty() {
-        let FailoverArguments { rate, seconds, size, in_flight, cores, json, .. } = *arguments;
+        let FailoverArguments { rate, seconds, size, in_flight, cores, shape, json, .. } = *arguments;
         let slow = arguments.slow.clone();
         let dir = arguments.dir.clone();
-        return slow::run(&slow::SlowArguments { slow, rate, seconds, size, in_flight, dir, cores, json });
+        return slow::run(&slow::SlowArguments { slow, rate, seconds, size, in_flight, dir, cores, shape, json });
     }
     let mut testbed = TestbedLayout { timeout: TIMEOUT, ..layout(arguments)? }.start()?;
     testbed.register(&Vec::from_iter((0..NAMES).map(|number| format!("bench-{number}"))))?;
@@ -101,8 +112,8 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), BenchError> {
     let mut series = Vec::new();
     for (victim, name, goal) in [(Victim::Leader, "leader", 100), (Victim::Home, "home", 300)] {
         let mut gaps = Vec::new();
-        for number in 1..=arguments.kills.max(1) {
-            progress::stage(format!("the {name}, failure {number} of {}", arguments.kills.max(1)));
+        for number in 1..=arguments.kills {
+            progress::stage(format!("the {name}, failure {number} of {}", arguments.kills));
             let (gap, found) = kill(&mut testbed, arguments, victim)?;
             gaps.push(gap);
             audit.add(found);
@@ -124,7 +135,7 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), BenchError> {
 }
 
 fn layout(arguments: &FailoverArguments) -> Result<TestbedLayout, BenchError> {
-    Ok(TestbedLayout::new(&arguments.dir, arguments.cores)?.deployed(arguments.as_deployed))
+    arguments.shape.layout(&arguments.dir, arguments.cores)
 }
 
 /// Measures a Python sender. The nodes run `helio`, since those of `bench` have no gateway.
@@ -136,9 +147,9 @@ fn python_series(
     let mut testbed =
         TestbedLayout { gateways: Gateways::InNodes, ..layout(arguments)?.run_by(Some(helio))? }.start()?;
     testbed.register(&[RECEIVER])?;
-    let key = if arguments.as_deployed { testbed.camera_keys(1, RECEIVER)?.pop() } else { None };
-    let image = cluster::ledger::bytes_of(1, arguments.size.max(1));
-    let rounds = arguments.kills.max(1);
+    let key = if testbed.shape.has_keys { testbed.camera_keys(1, RECEIVER)?.pop() } else { None };
+    let image = cluster::ledger::bytes_of(1, arguments.size);
+    let rounds = arguments.kills;
     let mut gaps = Vec::new();
     for round in 0..rounds {
         progress::stage(format!("the node of a Python sender, failure {} of {rounds}", round + 1));

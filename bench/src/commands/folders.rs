@@ -10,7 +10,8 @@ use tempfile::TempDir;
 
 use crate::failure::BenchError;
 use crate::harness::programs::{self, finish};
-use crate::harness::testbed::{AS_DEPLOYED, RECEIVER, Testbed, TestbedLayout};
+use crate::harness::subject::ShapeArguments;
+use crate::harness::testbed::{RECEIVER, Testbed};
 use crate::measure::rounds;
 use crate::report::comparison::RateComparison;
 use crate::report::shape;
@@ -41,8 +42,8 @@ pub struct FoldersArguments {
     /// Directory for the files and the nodes' data, which are removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
     dir: PathBuf,
-    #[arg(long, help = AS_DEPLOYED)]
-    as_deployed: bool,
+    #[command(flatten)]
+    shape: ShapeArguments,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -63,7 +64,7 @@ struct SourceFolder {
 /// Measures and prints.
 pub fn run(arguments: &FoldersArguments) -> Result<(), BenchError> {
     let helio = programs::helio(arguments.helio.as_deref())?;
-    let testbed = TestbedLayout::new(&arguments.dir, 1)?.deployed(arguments.as_deployed).start()?;
+    let testbed = arguments.shape.layout(&arguments.dir, None)?.start()?;
     testbed.register(&[RECEIVER])?;
     testbed.register_pool(POOL)?;
     let turns = FolderTrials { helio, testbed };

@@ -24,6 +24,7 @@ use crate::report::{progress, shape};
 use crate::traffic::audit::DeliveryAudit;
 use crate::traffic::python;
 use crate::traffic::sending::Workload;
+use crate::values::{self, TypedFlags};
 
 /// Part of the client's rate that sending by HTTP must reach.
 const GOAL: f64 = 0.5;
@@ -43,10 +44,10 @@ pub struct HttpArguments {
     )]
     routes: Vec<HttpCase>,
     /// Size of each image.
-    #[arg(long, default_value_t = 256 << 10, value_name = "SIZE", value_parser = proto::units::size::<usize>)]
+    #[arg(long, default_value_t = 256 << 10, value_name = "SIZE", value_parser = values::image_size)]
     size: usize,
     /// Images in flight.
-    #[arg(long, default_value_t = 64, value_name = "N")]
+    #[arg(long, default_value_t = 64, value_name = "N", value_parser = values::count::<usize>(values::IN_FLIGHT_MAX))]
     in_flight: usize,
     /// Cameras, each with a key and a connection [default: 8 for each image in flight, at most 500]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=2000))]
@@ -58,10 +59,10 @@ pub struct HttpArguments {
     #[arg(long, default_value = "python3", value_name = "PROGRAM")]
     python: PathBuf,
     /// Turns of each.
-    #[arg(long, default_value_t = 3, value_name = "N")]
+    #[arg(long, default_value_t = 3, value_name = "N", value_parser = values::count::<usize>(1000))]
     rounds: usize,
     /// Length of each turn.
-    #[arg(long, default_value_t = 3.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
+    #[arg(long, default_value_t = 3.0, value_name = "SECONDS", value_parser = values::seconds(0.1..=3600.0))]
     seconds: f64,
     /// Directory for the nodes' data, which is removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
@@ -107,6 +108,17 @@ struct HttpResult {
     audit: DeliveryAudit,
 }
 
+impl HttpArguments {
+    pub fn refuse_unused(&self, typed: &TypedFlags<'_>) -> Result<(), BenchError> {
+        for (route, id) in
+            [(HttpCase::Cameras, "cameras"), (HttpCase::Waiting, "waiting"), (HttpCase::Python, "python")]
+        {
+            typed.only_if(self.routes.contains(&route), &[id], &format!("without the route `{id}`"))?;
+        }
+        typed.only_if(self.routes != [HttpCase::Waiting], &["rounds"], "on the route `waiting`")
+    }
+}
+
 /// Measures and prints.
 pub fn run(arguments: &HttpArguments) -> Result<(), BenchError> {
     let mut rows = Vec::new();
@@ -114,9 +126,9 @@ pub fn run(arguments: &HttpArguments) -> Result<(), BenchError> {
     let clients = arguments.waiting.unwrap_or(arguments.in_flight.saturating_mul(160).clamp(1, 10_000) as u32);
     let mut waited = None;
     let load = Workload {
-        image: bytes_of(1, arguments.size.max(1)),
-        in_flight: arguments.in_flight.max(1),
-        duration: Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)),
+        image: bytes_of(1, arguments.size),
+        in_flight: arguments.in_flight,
+        duration: Duration::from_secs_f64(arguments.seconds),
         python: arguments.python.clone(),
     };
     for &route in &arguments.routes {
@@ -184,7 +196,7 @@ fn measure(
     let compare = |what: String, goal, yardstick, turns: &dyn Fn() -> Result<[TrialResult; 2], BenchError>| {
         let mut audit = DeliveryAudit::default();
         let mut run = |number| {
-            progress::stage(format!("{what}, round {number} of {}", arguments.rounds.max(1)));
+            progress::stage(format!("{what}, round {number} of {}", arguments.rounds));
             let turns = turns().map_err(failed(&what))?;
             for (_, faults) in &turns {
                 audit.add(*faults);
@@ -192,7 +204,7 @@ fn measure(
             Ok(turns.map(|(figure, _)| figure))
         };
         run(0)?;
-        let [beside, found] = rounds::medians((1..=arguments.rounds.max(1)).map(run))?;
+        let [beside, found] = rounds::medians((1..=arguments.rounds).map(run))?;
         Ok(HttpResult { route, what, found, yardstick, beside, goal, audit })
     };
     let beside_images = |what, share, turn: &dyn Fn() -> _| {

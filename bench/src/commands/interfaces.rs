@@ -18,6 +18,7 @@ use crate::report::{progress, shape};
 use crate::traffic::interfaces::arguments::SiteArguments;
 use crate::traffic::interfaces::batch::Batch;
 use crate::traffic::interfaces::{Interface, Interfaces};
+use crate::values::TypedFlags;
 
 /// Rows between two turns of the Rust client.
 const ROWS_BETWEEN: usize = 4;
@@ -108,6 +109,14 @@ pub fn run(arguments: &InterfacesArguments) -> Result<(), BenchError> {
 }
 
 impl InterfacesArguments {
+    pub fn refuse_unused(&self, typed: &TypedFlags<'_>) -> Result<(), BenchError> {
+        let has_python = self.chosen_rows().into_iter().any(Interface::uses_python);
+        let has_node = self.chosen_rows().into_iter().any(Interface::uses_node);
+        typed.only_if(has_python, &["python"], "in these rows")?;
+        typed.only_if(has_node, &["node"], "in these rows")?;
+        typed.only_if(has_python || has_node, &["source"], "in these rows")
+    }
+
     fn check(&self) -> Result<(), BenchError> {
         for &size in &self.size {
             check_size(size)?;

@@ -34,6 +34,7 @@ use crate::report::numbers::print_table;
 use crate::report::{chart, output, page, progress};
 use crate::traffic::python;
 use crate::traffic::sending::Workload;
+use crate::values::{self, TypedFlags};
 
 /// The number of cameras if neither `--cameras` nor `--bandwidth` is given.
 const CAMERAS: u16 = 16;
@@ -86,7 +87,7 @@ pub struct ScalingArguments {
     #[arg(long, default_value_t = 2, value_name = "N", value_parser = value_parser!(u8).range(1..=7))]
     copies: u8,
     /// How long the cameras send in each run, after a warm-up of a quarter of that time.
-    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
+    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = values::seconds(0.05..=3600.0))]
     #[arg(default_value_if("bandwidth", IsPresent, "12"))]
     seconds: f64,
     /// Runs of each combination; the results are their medians.
@@ -113,6 +114,15 @@ pub struct ScalingArguments {
     /// Also write the plot by itself.
     #[arg(long, value_name = "FILE", help_heading = "Output")]
     svg: Option<PathBuf>,
+}
+
+impl ScalingArguments {
+    pub fn refuse_unused(&self, typed: &TypedFlags<'_>) -> Result<(), BenchError> {
+        typed.only_if(self.from.contains(&Language::Python), &["python"], "without --from python")?;
+        // With --bandwidth, the trial checks the copies.
+        let has_nodes = self.bandwidth.is_some() || self.nodes.iter().all(|nodes| *nodes >= u64::from(self.copies));
+        typed.only_if(has_nodes, &["copies"], "above the fewest --nodes")
+    }
 }
 
 /// Measures and prints. After a failure, it still prints the combinations that were complete.
@@ -176,7 +186,7 @@ fn workload(arguments: &ScalingArguments) -> Workload {
     Workload {
         image: bytes_of(1, arguments.size),
         in_flight: arguments.in_flight.into(),
-        duration: Duration::from_secs_f64(arguments.seconds.clamp(0.05, 3600.0)),
+        duration: Duration::from_secs_f64(arguments.seconds),
         python: arguments.python.clone(),
     }
 }

@@ -14,7 +14,8 @@ use proto::ids::InboxSeq;
 
 use crate::failure::{BenchError, failed};
 use crate::harness::programs;
-use crate::harness::testbed::{AS_DEPLOYED, RECEIVER, TIMEOUT, Testbed, TestbedLayout};
+use crate::harness::subject::ShapeArguments;
+use crate::harness::testbed::{RECEIVER, TIMEOUT, Testbed};
 use crate::measure::{load, rounds};
 use crate::report::numbers::{median, print_table};
 use crate::report::{progress, shape};
@@ -47,8 +48,8 @@ pub struct WatchArguments {
     /// Directory for the files and the nodes' data, which are removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
     dir: PathBuf,
-    #[arg(long, help = AS_DEPLOYED)]
-    as_deployed: bool,
+    #[command(flatten)]
+    shape: ShapeArguments,
 }
 
 /// Runs the measured commands.
@@ -67,7 +68,7 @@ struct SendProcess {
 /// Measures and prints.
 pub fn run(arguments: &WatchArguments) -> Result<(), BenchError> {
     let helio = programs::helio(arguments.helio.as_deref())?;
-    let testbed = TestbedLayout::new(&arguments.dir, 1)?.deployed(arguments.as_deployed).start()?;
+    let testbed = arguments.shape.layout(&arguments.dir, None)?.start()?;
     shape::print(testbed.shape);
     testbed.register(&[RECEIVER])?;
     let mut turns = WatchTrials { helio, client: testbed.client()?, testbed };

@@ -4,7 +4,6 @@ use std::fs::{self, OpenOptions, Permissions};
 use std::io::Write;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use ::node::keys::key_id;
 use admin::keys::authority::KeyFolder;
@@ -19,16 +18,16 @@ use crate::failure::{BenchError, failed};
 
 const VALID_DAYS: u32 = 365;
 
-/// Client options for an existing cluster, with the key that `HELIO_KEY` names, unless the cluster answers without one.
+/// Client options for an existing cluster, with the key that `HELIO_KEY` names.
 pub fn options_for(nodes: &[String]) -> Options {
     let mut options = Options::new(nodes.iter().cloned());
-    let is_open = || {
-        let probing = Options { deadline: Some(Duration::from_secs(3)), ..options.clone() };
-        Client::new(probing).and_then(|mut client| client.status()).is_ok()
-    };
-    let key = std::env::var_os("HELIO_KEY").filter(|path| !path.is_empty() && !is_open());
-    options.key = key.map(|path| KeySource::File(path.into()));
+    options.key = users_key().map(KeySource::File);
     options
+}
+
+/// The file that `HELIO_KEY` names.
+pub fn users_key() -> Option<PathBuf> {
+    std::env::var_os("HELIO_KEY").filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
 /// A folder with the keys of nodes and an administrator, as `helio keys init` makes it.

@@ -2,17 +2,19 @@
 //!
 //! There the names share a random prefix, which proves that they are this run's. They retain nothing, since their
 //! images would evict the default history. They are removed at the end, also after a failure or a signal.
+//! An inbox stays if somebody else has sent it an image, which removing it would delete.
 
 // A key with `--no-manage`, or with only single names, cannot make temporary inboxes. Its run is refused if the cluster
 // has a default history. `--rules` needs an administrator's key. The names stay if the cluster does not answer within
 // `TIMEOUT` at the end.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{io, thread};
 
-use heliograph::{Client, ClientError, Options, Retention, RouteRule, Rules};
-use proto::ids::InboxId;
+use heliograph::{Client, ClientError, Options, Query, Retention, RouteRule, Rules};
+use proto::ids::{InboxId, InboxSeq};
 use proto::inboxes::InboxStatus;
 use proto::refusal::Refusal;
 
@@ -22,6 +24,32 @@ use crate::supervisor;
 
 /// The timeout of each request. It outlasts an election, and bounds the wait after Ctrl-C if the cluster is down.
 const TIMEOUT: Duration = Duration::from_secs(20);
+/// How often an inbox is emptied while images that were under way still arrive in it, and the pause in between.
+const REMOVALS_MAX: u32 = 50;
+const REMOVAL_PAUSE: Duration = Duration::from_millis(100);
+
+static MARK: LazyLock<String> =
+    LazyLock::new(|| format!("{:016x}", getrandom::u64().expect("Linux always has random numbers")));
+static IS_ENDING: AtomicBool = AtomicBool::new(false);
+
+/// A random text of this process. An image whose name contains it was sent by this run.
+pub fn run_mark() -> &'static str {
+    &MARK
+}
+
+/// Never returns once a signal has begun to end the process. Senders call it, so that their inboxes can be emptied.
+pub fn park_if_ending() {
+    while IS_ENDING.load(Ordering::Relaxed) {
+        thread::park();
+    }
+}
+
+/// The error of a receiver that has met an image without `run_mark`.
+pub fn foreign_image(inbox: &str) -> BenchError {
+    BenchError::Check(format!(
+        "{inbox} has an image that this run did not send. It stays there: receive it with `helio inbox {inbox}`"
+    ))
+}
 
 /// What an inbox is registered as.
 #[derive(Clone, Copy)]
@@ -58,7 +86,7 @@ impl RunNames {
     /// is at stake.
     pub fn temporary(options: &Options, has_history: bool) -> Result<RunNames, BenchError> {
         let mut names = RunNames::fixed(options)?;
-        let prefix = format!("bench-{:016x}", getrandom::u64().map_err(failed("random numbers"))?);
+        let prefix = format!("bench-{}", run_mark());
         let may_manage = may_manage(&mut lock(&names.made).client, &prefix).map_err(failed("--nodes"))?;
         if may_manage {
             remove_at_signal(names.made.clone(), prefix.clone()).map_err(failed("signals"))?;
@@ -75,6 +103,11 @@ impl RunNames {
             note("this key may not manage temporary names, so the inboxes are bench-0 and so on, and stay");
         }
         Ok(names)
+    }
+
+    /// What all names begin with.
+    pub fn prefix(&self) -> &str {
+        &self.prefix
     }
 
     /// The name with this ending.
@@ -121,7 +154,7 @@ impl RunNames {
         changed
     }
 
-    /// Removes the temporary names, with the images that still wait for them.
+    /// Removes the temporary names, with the images of this run that still wait for them.
     pub fn remove(&self) -> Result<(), BenchError> {
         lock(&self.made).remove(&self.prefix)
     }
@@ -137,7 +170,7 @@ impl Drop for RunNames {
 }
 
 impl CreatedNames {
-    /// Tries once to remove all names, and stops at the first failure.
+    /// Tries once to remove all names, and stops at the first failure of the cluster.
     fn remove(&mut self, prefix: &str) -> Result<(), BenchError> {
         let routes = std::mem::take(&mut self.routes);
         let inboxes = std::mem::take(&mut self.inboxes);
@@ -151,13 +184,56 @@ impl CreatedNames {
         for name in &routes {
             self.client.remove_route(name).map_err(left)?;
         }
-        for name in &inboxes {
-            if let Some(inbox) = find(&mut self.client, name).map_err(left)? {
-                self.client.unregister(&inbox, true, |_| {}).map_err(left)?;
+        let mut kept = Vec::new();
+        for name in inboxes {
+            if !remove_inbox(&mut self.client, &name, prefix).map_err(left)? {
+                kept.push(name);
             }
         }
-        Ok(())
+        if kept.is_empty() {
+            return Ok(());
+        }
+        Err(BenchError::Check(format!(
+            "{} stays, since it may have images that this run did not send. Receive them, and then run `helio \
+             unregister NAME --yes`",
+            kept.join(", ")
+        )))
     }
+}
+
+/// Drops the images of this run, and unregisters the inbox once it is empty. Returns whether it is gone.
+fn remove_inbox(client: &mut Client, name: &str, prefix: &str) -> Result<bool, ClientError> {
+    for _ in 0..REMOVALS_MAX {
+        let Some(inbox) = find(client, name)? else { return Ok(true) };
+        if inbox.images > 0 {
+            let Some(upto) = own_upto(client, name, prefix)? else { return Ok(false) };
+            client.drop_images(&inbox, upto, |_| {})?;
+        }
+        if client.unregister(&inbox, false, |_| {})?.left.images == 0 {
+            return Ok(true);
+        }
+        thread::sleep(REMOVAL_PAUSE);
+    }
+    Ok(false)
+}
+
+/// The last place that has an image, or `None` if one of the images is not this run's.
+fn own_upto(client: &mut Client, name: &str, prefix: &str) -> Result<Option<InboxSeq>, ClientError> {
+    let mut upto = InboxSeq(0);
+    let mut rest = Some(Query::of(name));
+    while let Some(query) = rest {
+        let page = client.find(&query)?;
+        for image in &page.images {
+            // Sealing hides an image's name, and S3 takes the sender's name from its credentials.
+            if !image.sender.starts_with(prefix) && !image.description.name().contains(run_mark()) {
+                return Ok(None);
+            }
+            let places = image.receivers.iter().filter(|at| at.name == name).map(|at| at.place);
+            upto = places.fold(upto, InboxSeq::max);
+        }
+        rest = query.after(&page);
+    }
+    Ok(Some(upto))
 }
 
 /// Removes the names when a signal arrives, and then ends the process by that signal. Further signals are ignored,
@@ -166,6 +242,7 @@ fn remove_at_signal(made: Arc<Mutex<CreatedNames>>, prefix: String) -> io::Resul
     let mut signals = supervisor::ending_signals()?;
     let wait = move || {
         let Some(signal) = signals.forever().next() else { return };
+        IS_ENDING.store(true, Ordering::Relaxed);
         note("interrupted; removing the temporary names");
         // The lock is kept to the end, so the run neither makes another name nor ends the process first.
         let mut made = lock(&made);

@@ -19,14 +19,12 @@ use tempfile::TempDir;
 use super::{keys, programs};
 use crate::failure::{BenchError, failed};
 use crate::report::{incidents, shape};
+use crate::values::IMAGE_BYTES_MAX;
 
 /// A measurement fails after this long without progress.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// The inbox of commands that need only one.
 pub const RECEIVER: &str = "bench";
-/// The help of `--as-deployed`.
-pub const AS_DEPLOYED: &str = "Start the nodes as users deploy them: with keys, the default history, and the default cores. \
-    Their history may fill three tenths of the disk.";
 
 /// The cluster that a command wants.
 pub struct TestbedLayout {
@@ -78,7 +76,7 @@ impl TestbedLayout {
         Ok(TestbedLayout { setup, has_keys: false, gateways, flags: Vec::new(), timeout: TIMEOUT })
     }
 
-    /// Applies `--as-deployed`: keys, the default history, and the cores that the nodes choose.
+    /// If `is_as_deployed`, gives the nodes keys, the default history, and the cores that the nodes choose.
     pub fn deployed(mut self, is_as_deployed: bool) -> TestbedLayout {
         if is_as_deployed {
             self.has_keys = true;
@@ -227,7 +225,7 @@ pub fn serve_http(options: Options, spool: &Path) -> Result<RunningGateway, Benc
 
 /// Fails unless a cluster with default limits accepts images of this size.
 pub fn check_size(bytes: usize) -> Result<(), BenchError> {
-    if (1..=64 << 20).contains(&bytes) {
+    if (1..=IMAGE_BYTES_MAX).contains(&bytes) {
         Ok(())
     } else {
         Err(BenchError::Check("--size must be between 1 and 64M".to_owned()))

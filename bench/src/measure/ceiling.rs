@@ -24,7 +24,8 @@ use super::loopback::{pair, read_count, write_count};
 
 const FILE_BYTES: usize = 64 << 20;
 const FRESH_BYTES_MAX: usize = 1 << 30;
-const WINDOW_BYTES_MAX: usize = 128 << 20;
+/// More images in flight than fit into this are not modelled.
+pub const WINDOW_BYTES_MAX: usize = 128 << 20;
 const WRITE_BUFFERS_MAX: usize = 8;
 const BUFFERS_MAX: usize = 64;
 

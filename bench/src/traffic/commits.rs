@@ -1,5 +1,4 @@
 //! Commits small records at a rate or in a closed loop, and records their latencies.
 
 pub mod generator;
-pub mod intervals;
 pub mod probes;

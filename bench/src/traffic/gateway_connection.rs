@@ -11,14 +11,17 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use crate::failure::{BenchError, failed};
 use crate::harness::testbed::TIMEOUT;
 
-/// TCP, with or without TLS.
-trait Transport: Read + Write + Send {}
+const BODY_BYTES_MAX: usize = 1 << 30;
 
-impl<T: Read + Write + Send> Transport for T {}
+/// TCP, with or without TLS.
+trait Transport: Read + Write + Send + Sync {}
+
+impl<T: Read + Write + Send + Sync> Transport for T {}
 
 /// A keep-alive HTTP connection to a gateway, without pipelining.
 pub struct GatewayConnection {
     stream: BufReader<Box<dyn Transport>>,
+    address: SocketAddr,
     /// The headers that every request has.
     headers: String,
     /// The header lines of the last response.
@@ -51,6 +54,7 @@ impl GatewayConnection {
         let bearer = token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
         GatewayConnection {
             stream: BufReader::new(stream),
+            address,
             headers: format!("Host: {address}\r\n{bearer}"),
             head: String::new(),
             body: Vec::new(),
@@ -76,6 +80,10 @@ impl GatewayConnection {
     /// The names and values in the head of the last answer.
     pub fn headers(&self) -> impl Iterator<Item = (&str, &str)> {
         self.head.lines().filter_map(|line| line.split_once(": "))
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.address
     }
 
     /// The body of the last answer.
@@ -107,6 +115,9 @@ impl GatewayConnection {
                 length = value.trim().parse().map_err(failed("length"))?;
             }
         }
+        if length > BODY_BYTES_MAX {
+            return Err(format!("{} announces an answer of {length} bytes: is it a gateway?", self.address).into());
+        }
         self.body.resize(length, 0);
         self.stream.read_exact(&mut self.body).map_err(failed("receive"))?;
         if status.split(' ').nth(1).is_some_and(|code| code.starts_with('2')) {
@@ -122,7 +133,7 @@ impl GatewayConnection {
 
 /// A TCP connection that sends at once, and whose waits are bounded.
 pub fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(address)?;
+    let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.set_write_timeout(Some(TIMEOUT))?;

@@ -117,6 +117,14 @@ impl Interface {
         self.language().map_or(Ok(()), |language| interpreters.check(language))
     }
 
+    pub fn uses_python(self) -> bool {
+        self == Interface::Ftp || matches!(self.language(), Some(Language::Python | Language::Asyncio))
+    }
+
+    pub fn uses_node(self) -> bool {
+        self.language() == Some(Language::TypeScript)
+    }
+
     fn language(self) -> Option<Language> {
         use Interface as Row;
         match self {

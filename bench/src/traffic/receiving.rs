@@ -3,11 +3,12 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use heliograph::{Delivery, Inbox, Options, Worker};
+use heliograph::{Delivery, Fault, Inbox, Options, Worker};
 
 use super::audit::{ArrivalTally, DeliveryAudit};
 use super::sending::SendTotals;
 use crate::failure::{BenchError, failed};
+use crate::harness::names::foreign_image;
 use crate::harness::testbed::{RECEIVER, TIMEOUT};
 use crate::parallel;
 
@@ -80,31 +81,36 @@ impl InboxReader {
 }
 
 /// Takes the images of `inbox` until `is_over` is set: as its receiver, or as the named worker of a pool.
+/// `note` says whether an image is this run's. Any other stays in the inbox, and is an error.
 pub fn take_until(
     options: &Options,
     inbox: &str,
     worker: Option<&str>,
     look: Duration,
     is_over: &AtomicBool,
-    note: impl Fn(&str, &[u8]),
+    note: impl Fn(&str, &[u8]) -> bool,
 ) -> Result<(), BenchError> {
     let Some(name) = worker else {
         let mut receiver = InboxReader::open(options, inbox)?;
         while !is_over.load(Ordering::Acquire) {
-            receiver.next(look, |name, bytes| {
-                note(name, bytes);
-                Ok(())
-            })?;
+            receiver.next(look, |name, bytes| if note(name, bytes) { Ok(()) } else { Err(foreign_image(inbox)) })?;
         }
         return receiver.close();
     };
     let mut worker = Worker::open(options.clone(), inbox).and_then(|it| it.with_name(name)).map_err(failed(name))?;
     while !is_over.load(Ordering::Acquire) {
+        let mut has_foreign = false;
         let worked = worker.run_until_idle(look, |job, bytes| {
-            note(&job.head.name, &bytes);
-            Ok(None)
+            if note(&job.head.name, &bytes) {
+                return Ok(None);
+            }
+            has_foreign = true;
+            Err(Fault::Failed("bench did not send this image".to_owned()))
         });
         worked.map_err(failed(name))?;
+        if has_foreign {
+            return Err(foreign_image(inbox));
+        }
     }
     Ok(())
 }

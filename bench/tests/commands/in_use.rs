@@ -108,11 +108,14 @@ fn finished_runs_change_nothing() {
     let mut site = InUse::start();
     let tables = site.run(&format!("{BRIEF} --receivers 2 --sealed"), 0, "");
     site.check_unchanged();
-    // Of the costs, only the client's can be measured from here.
-    let costs = tables.lines().find_map(|line| line.strip_prefix("4 in flight ")).unwrap();
-    let costs = Vec::from_iter(costs.split_whitespace());
-    assert_eq!([&costs[..2], &costs[3..7]].concat(), ["-"; 6], "{tables}");
-    site.run("commit --in-flight 4 --seconds 0.1", 0, "");
+    let commits = site.run("commit --in-flight 4 --seconds 0.1", 0, "");
+    // This machine's disk and limits are not the cluster's.
+    for report in [tables, commits] {
+        assert!(report.contains("on this load machine"), "{report}");
+        for word in ["ceiling", "baseline", "disk", "fdatasync", "CPU us"] {
+            assert!(!report.contains(word), "{report}");
+        }
+    }
     site.check_unchanged();
 }
 
@@ -123,8 +126,7 @@ fn failed_runs_change_nothing() {
     site.client.change_cluster(ClusterChange::Grant(grant)).unwrap();
     site.run(&format!("{BRIEF} --rules 2"), 1, "only administrators");
     site.check_unchanged();
-    fs::write(site.cluster.folder().join("file"), "").unwrap();
-    site.run(&format!("{BRIEF} --dir file"), 1, "the ceiling");
+    site.run(&format!("{BRIEF} --html /dev/full"), 1, "/dev/full");
     site.check_unchanged();
 }
 
@@ -147,6 +149,37 @@ fn interrupted_runs_retain_nothing_and_remove_only_their_own_names() {
     first.interrupt().unwrap();
     assert_eq!(first.wait(TIMEOUT).unwrap().unwrap().signal(), Some(SIGINT));
     site.check_unchanged();
+}
+
+/// A signal removes an inbox in which images wait, but only if all are the run's own.
+#[test]
+fn image_of_another_sender_is_neither_received_nor_removed() {
+    let mut site = InUse::start();
+    let sender = Sender::connect(site.cluster.options(Routing::Home, TIMEOUT), "camera").unwrap();
+    let (mut receiving, first) = site.begin("images --rate 20", "");
+    // Its name has the form of those that `bench` gives.
+    sender.send(Image::from_bytes(vec![1], "0.1.2.3.0123456789abcdef.0").to([&first])).unwrap();
+    assert_eq!(receiving.wait(TIMEOUT).unwrap().unwrap().code(), Some(1));
+    let left = site.client.find_first(&Query::of(&first), 10_000).unwrap();
+    assert_eq!(left.iter().filter(|image| image.sender == "camera").count(), 1);
+
+    for is_shared in [false, true] {
+        let mut command = site.command("images --mode receive --backlog 1000000");
+        let mut sending = NodeProcess::spawn(&mut command).unwrap();
+        let second = site.cluster.wait_for("images wait", TIMEOUT, |_| {
+            let mut inboxes = site.client.inboxes("", "").unwrap().inboxes.into_iter();
+            let own = inboxes.find(|inbox| inbox.images > 4 && inbox.name != first);
+            own.map(|inbox| inbox.name).ok_or_else(|| Problem("none do".to_owned()))
+        });
+        let second = second.unwrap();
+        if is_shared {
+            sender.send(Image::from_bytes(vec![2], "cat.png").to([&second])).unwrap();
+        }
+        sending.interrupt().unwrap();
+        sending.wait(TIMEOUT).unwrap().unwrap();
+        let left = site.client.find_first(&Query::of(&second), 10_000);
+        assert_eq!(left.map(|left| left.iter().any(|image| image.sender == "camera")).ok(), is_shared.then_some(true));
+    }
 }
 
 /// `bench` receives for a fixed name only if nothing waited there, and the cluster has no default history.

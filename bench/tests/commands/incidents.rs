@@ -50,7 +50,7 @@ fn no_signal_leaves_a_file_or_a_process() {
     for signal in [Signal::INT, Signal::TERM, Signal::USR1] {
         let dir = tempfile::tempdir().unwrap();
         let mut command = cluster::command(BENCH);
-        command.args(["failover", "--as-deployed"]).current_dir(dir.path()).env("TMPDIR", dir.path());
+        command.args(["failover"]).current_dir(dir.path()).env("TMPDIR", dir.path());
         let mut bench = NodeProcess::spawn(&mut command).unwrap();
         let processes = || {
             let all = fs::read_dir("/proc").unwrap().flatten();

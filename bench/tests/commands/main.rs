@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod choices;
 #[allow(dead_code)]
 #[path = "../../src/failure.rs"]
 mod failure;
@@ -10,6 +11,9 @@ mod incidents;
 #[allow(dead_code)]
 #[path = "../../src/harness/keys.rs"]
 mod keys;
+mod loads;
+mod machines;
 mod reports;
+mod runs;
 
 const BENCH: &str = env!("CARGO_BIN_EXE_bench");

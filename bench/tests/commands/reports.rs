@@ -2,43 +2,25 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::path::Path;
-use std::process::Command;
 
 use serde_json::Value;
 
 use crate::BENCH;
+use crate::runs::{bench, check_failure, json_of};
 
 const SCALING: &str = "scaling --nodes 1 --cameras 2 --in-flight 2 --size 4K --seconds 0.05 --json";
-
-fn bench(dir: &Path, words: &str) -> Command {
-    let mut command = cluster::command(BENCH);
-    command.args(words.split(' ')).current_dir(dir);
-    command
-}
-
-fn json_of(command: &mut Command) -> Value {
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    serde_json::from_slice(&output.stdout).unwrap()
-}
-
-fn check_failure(command: &mut Command, code: i32, text: &str) {
-    let output = command.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(code), "{command:?}: {said}");
-    assert!(said.contains(text), "{command:?}: {said}");
-}
 
 #[test]
 fn cluster_and_baseline_account_for_every_request_that_was_due() {
     let dir = tempfile::tempdir().unwrap();
-    let words = "commit --as-deployed --rate 200 --seconds 0.25 --html page --interval-log log --json";
+    let words = "commit --size 10..1000 --rate 200 --seconds 0.25 --html page --interval-log log --json";
     let result = json_of(&mut bench(dir.path(), words));
-    assert_eq!(result["shape"]["keys"], true);
+    assert!(result["shape"]["keys"] == true && result["shape"]["history"] == true, "{result}");
     let [page, log] = ["page", "log"].map(|name| fs::read_to_string(dir.path().join(name)).unwrap());
     for (side, run) in [("cluster", &result["steps"][0]), ("baseline", &result["steps"][0]["baseline"])] {
         assert_eq!(run["latency"]["count"].as_u64().unwrap() + run["unsent"].as_u64().unwrap(), 50);
+        let mean = run["latency"]["bytes"].as_u64().unwrap() / run["latency"]["count"].as_u64().unwrap();
+        assert!((11..1000).contains(&mean), "{run}");
         assert!(log.contains(&format!("\nTag={side}-1024-rate-200,")), "{log}");
     }
     assert_eq!(page.matches("<polyline").count(), 4);
@@ -70,13 +52,10 @@ fn scaling_measures_an_inbox_with_its_receiver() {
 }
 
 #[test]
-fn raised_count_and_new_folder_are_named() {
+fn new_directory_is_named_once() {
     let dir = tempfile::tempdir().unwrap();
-    let output = bench(dir.path(), "commit --in-flight 0 --dir new --size 2K").output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    for note in ["--in-flight 0 is too small", "made the missing directory new"] {
-        assert_eq!(said.matches(note).count(), 1, "{said}");
-    }
+    let ran = cluster::run(bench(dir.path(), "commit --dir new --size 2K"));
+    assert_eq!(ran.stderr.matches("made the missing directory new").count(), 1, "{ran:?}");
 }
 
 #[test]
@@ -94,7 +73,7 @@ fn bad_arguments_are_refused_before_a_node_starts() {
         ("interfaces --source missing", "name the top of a checkout"),
         ("builds --beside missing", "missing is not a file"),
         ("scaling --size 0", "--size"),
-        ("scaling --bandwidth 20Mbit --seconds 0", "--seconds 1 or more"),
+        ("scaling --bandwidth 20Mbit --seconds 0.5", "--seconds 1 or more"),
         ("scaling --bandwidth 20Mbit --size 5M", "--seconds 70 or more"),
         ("scaling --bandwidth 20Mbit --copies 5", "lower --copies"),
         ("scaling --beside missing", "--beside"),
@@ -128,7 +107,7 @@ fn only_an_unoptimised_build_warns_of_its_figures() {
 fn images_compares_two_builds_with_a_light_sender() {
     let dir = tempfile::tempdir().unwrap();
     let run = |seconds: &str| {
-        let mut command = bench(dir.path(), "images --size 4K --in-flight 4 --turns 3 --light-sender --json");
+        let mut command = bench(dir.path(), "images --bare --size 4K --in-flight 4 --turns 3 --light-sender --json");
         json_of(command.args(["--seconds", seconds, "--helio", BENCH, "--beside", BENCH]))
     };
     // On a busy machine, a short turn may end before its first image.

@@ -10,6 +10,7 @@
 //!
 //! It is no strict lower bound: its leader has one flush under way at a time, and each flush wakes a second thread.
 
+use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::path::Path;
@@ -32,10 +33,10 @@ const ROUND_BYTES_MAX: usize = 1 << 20;
 /// The client's end. Dropping it ends the threads and removes their files.
 pub struct Baseline {
     leader: TcpStream,
-    record_bytes: usize,
     queued: Vec<u8>,
-    id_last: u64,
-    answered_upto: u64,
+    queued_bytes_total: usize,
+    /// The ids of the unanswered records. An id is the offset at which its record ends.
+    open: VecDeque<u64>,
     threads: Vec<JoinHandle<io::Result<()>>>,
 }
 
@@ -51,7 +52,7 @@ struct BaselineFollower {
 }
 
 impl Baseline {
-    pub fn start(dir: &Path, record_bytes: usize) -> io::Result<Baseline> {
+    pub fn start(dir: &Path) -> io::Result<Baseline> {
         let logs = [BaselineLog::new(dir)?, BaselineLog::new(dir)?, BaselineLog::new(dir)?];
         let (leader, client) = loopback::pair()?;
         let (to_second, second) = loopback::pair()?;
@@ -60,17 +61,16 @@ impl Baseline {
         let roles = [(client, Vec::from(followers)), (second, Vec::new()), (third, Vec::new())];
         let nodes = logs.into_iter().zip(roles);
         let threads = nodes.map(|(log, (source, followers))| thread::spawn(|| serve(log, source, followers))).collect();
-        // Records are counted by their bytes.
-        let record_bytes = record_bytes.max(1);
-        Ok(Baseline { leader, record_bytes, queued: Vec::new(), id_last: 0, answered_upto: 0, threads })
+        Ok(Baseline { leader, queued: Vec::new(), queued_bytes_total: 0, open: VecDeque::new(), threads })
     }
 }
 
 impl CommitService for Baseline {
-    fn queue(&mut self) -> io::Result<u64> {
-        self.queued.resize(self.queued.len() + self.record_bytes, 0x5a);
-        self.id_last += 1;
-        Ok(self.id_last)
+    fn queue(&mut self, bytes: usize) -> io::Result<u64> {
+        self.queued.resize(self.queued.len() + bytes, 0x5a);
+        self.queued_bytes_total += bytes;
+        self.open.push_back(self.queued_bytes_total as u64);
+        Ok(self.queued_bytes_total as u64)
     }
 
     fn exchange(&mut self, timeout: Duration, answers: &mut Vec<CommitReply>) -> io::Result<()> {
@@ -79,9 +79,9 @@ impl CommitService for Baseline {
         // A socket's own timeout is rounded to the kernel's ticks.
         let timeout = Timespec::try_from(timeout).map_err(io::Error::other)?;
         if retry_on_intr(|| poll(&mut [PollFd::new(&self.leader, PollFlags::IN)], Some(&timeout)))? > 0 {
-            let committed = (loopback::read_count(&self.leader)? / self.record_bytes) as u64;
-            answers.extend((self.answered_upto + 1..=committed).map(|id| CommitReply { id, refusal: None }));
-            self.answered_upto = committed;
+            let committed_bytes = loopback::read_count(&self.leader)? as u64;
+            let committed = self.open.partition_point(|end| *end <= committed_bytes);
+            answers.extend(self.open.drain(..committed).map(|id| CommitReply { id, refusal: None }));
         }
         Ok(())
     }

@@ -10,6 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use cluster::Shape;
 use cluster::drive::Volume;
 use cluster::nodes::NodeLocation;
 use hdrhistogram::Histogram;
@@ -18,6 +19,7 @@ use serde_json::json;
 
 use crate::failure::{BenchError, failed};
 use crate::harness::namespace;
+use crate::harness::subject::ShapeArguments;
 use crate::harness::testbed::{Testbed, TestbedLayout};
 use crate::parallel;
 use crate::report::numbers::{at_us, histogram, name_of, percentiles_json, print_table, round};
@@ -55,7 +57,8 @@ pub struct SlowArguments {
     pub size: usize,
     pub in_flight: usize,
     pub dir: PathBuf,
-    pub cores: u16,
+    pub cores: Option<u16>,
+    pub shape: ShapeArguments,
     pub json: bool,
 }
 
@@ -67,6 +70,7 @@ struct SlowPhase {
 }
 
 struct SlowSeries {
+    shape: Shape,
     victim: &'static str,
     slowdown: String,
     /// Whether the status reports this node as slow, and no other.
@@ -110,7 +114,7 @@ fn measure(arguments: &SlowArguments, slowdown: Slowdown, leads: bool) -> Result
         .permissions(Permissions::from_mode(0o700))
         .tempdir_in(dir)
         .map_err(failed("--dir"))?;
-    let mut layout = TestbedLayout { timeout: TIMEOUT, ..TestbedLayout::new(folder.path(), arguments.cores)? };
+    let mut layout = TestbedLayout { timeout: TIMEOUT, ..arguments.shape.layout(folder.path(), arguments.cores)? };
     let mut volumes = Vec::new();
     if slowdown == Slowdown::Disk {
         for number in 1..=layout.setup.nodes {
@@ -148,6 +152,7 @@ fn measure(arguments: &SlowArguments, slowdown: Slowdown, leads: bool) -> Result
     testbed.cluster.kill_together(&testbed.cluster.running()).map_err(BenchError::from_cause)?;
     volumes.into_iter().try_for_each(Volume::unmount).map_err(BenchError::from_cause)?;
     Ok(SlowSeries {
+        shape: testbed.shape,
         victim: if leads { "leader" } else { "follower" },
         slowdown: name_of(&slowdown),
         is_marked,
@@ -215,7 +220,7 @@ impl SlowSeries {
 }
 
 fn print(arguments: &SlowArguments, series: &[SlowSeries], audit: DeliveryAudit) {
-    let shape = shape::plain(arguments.cores);
+    let shape = series[0].shape;
     if arguments.json {
         let phase = |phase: &SlowPhase| json!({ "accepted": percentiles_json(&phase.accepted), "delivered": percentiles_json(&phase.delivered) });
         let series = series.iter().map(|series| {

@@ -18,7 +18,7 @@ use crate::parallel;
 use crate::report::numbers::{at_us, histogram, record};
 use crate::traffic::audit::ArrivalTally;
 use crate::traffic::gateway_connection::GatewayConnection;
-use crate::traffic::interfaces::http::take_page;
+use crate::traffic::http_inbox::take_page;
 use crate::traffic::sending::Workload;
 
 /// Images a second while latencies are measured.
@@ -31,11 +31,12 @@ pub fn backlog(testbed: &Testbed, load: &Workload) -> Result<TrialResult, BenchE
     let mut connections = [GatewayConnection::open(testbed.gateways[0], None)?];
     let tally = Mutex::new(ArrivalTally::default());
     let lock = || tally.lock().unwrap_or_else(PoisonError::into_inner);
-    let note = |image: &Value, bytes: &[u8]| {
+    let note = |image: &Value, bytes: &[u8], _| {
         lock().note(text(&image["name"]), bytes == *load.image);
+        Ok(())
     };
     let start = Instant::now();
-    while take_page(&mut connections, note)? > 0 {}
+    while take_page(&mut connections, RECEIVER, note)? > 0 {}
     let rate = sent.counts[0] as f64 / start.elapsed().as_secs_f64();
     Ok((rate, lock().judge(&sent.counts)))
 }

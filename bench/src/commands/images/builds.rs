@@ -9,8 +9,8 @@ use std::thread;
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
+use super::arguments::ImagesArguments;
 use super::counts::KernelCounters;
-use super::{ImagesArguments, plan, read_images, start};
 use crate::failure::{BenchError, failed};
 use crate::harness::programs;
 use crate::harness::testbed::Testbed;
@@ -20,7 +20,7 @@ use crate::parallel;
 use crate::report::numbers::{measured_us, print_table};
 use crate::report::spread::FigureSpread;
 use crate::report::{progress, shape};
-use crate::traffic::stream::{self, StreamOutcome, StreamPlan};
+use crate::traffic::stream::{self, Contents, StreamOutcome, StreamPlan};
 
 const LIGHT_BYTES: usize = 4 << 10;
 const LIGHT_PER_SECOND: f64 = 100.0;
@@ -56,14 +56,13 @@ struct BuildsStep {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &ImagesArguments) -> Result<(), BenchError> {
-    arguments.check()?;
-    let contents = &read_images(arguments)?;
+pub fn run(arguments: &ImagesArguments, contents: &Contents) -> Result<(), BenchError> {
     let programs = programs::builds(arguments.helio.as_deref(), arguments.beside.iter().map(PathBuf::as_path))?;
     let builds = programs.into_iter().map(|program| Build::start(arguments, program));
     let builds: Vec<Build> = builds.collect::<Result<_, _>>()?;
     let mut steps = Vec::new();
-    for &in_flight in &arguments.in_flight {
+    for pace in arguments.paces() {
+        let in_flight = pace.in_flight;
         let mut turns = vec![Vec::new(); builds.len()];
         for turn in 0..usize::from(arguments.turns) {
             progress::stage(format!("{in_flight} in flight, turn {} of {}", turn + 1, arguments.turns));
@@ -71,14 +70,14 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), BenchError> {
                 let build = &builds[at];
                 let (light, receivers) =
                     build.receivers[turn % build.receivers.len()].split_last().expect("two or more");
-                let plan = plan(arguments, contents, receivers, in_flight);
+                let plan = arguments.plan(contents, receivers, pace);
                 let light = if arguments.light_sender { Some(light_plan(&plan, light)) } else { None };
                 turns[at].push(build.measure(&plan, light.as_ref(), &arguments.dir)?);
             }
         }
         steps.push(BuildsStep { in_flight, turns });
     }
-    if arguments.json {
+    if arguments.steps.json {
         let steps = Value::from_iter(steps.iter().map(|step| step.json(&builds)));
         shape::print_json(builds[0].testbed.shape, json!({ "turns": arguments.turns, "steps": steps }));
     } else {
@@ -98,9 +97,9 @@ fn light_plan(heavy: &StreamPlan, receiver: &str) -> StreamPlan {
 
 impl Build {
     fn start(arguments: &ImagesArguments, program: PathBuf) -> Result<Build, BenchError> {
-        let testbed = start(arguments, Some(&program)).map_err(failed(&program.display().to_string()))?;
+        let testbed = arguments.layout(Some(&program))?.start().map_err(failed(&program.display().to_string()))?;
         let roles = arguments.leader.map_or_else(|| LeaderRole::value_variants().to_vec(), |role| vec![role]);
-        let receivers = leader::register_for_roles(&testbed.options, arguments.receivers.max(1) + 1, &roles)?;
+        let receivers = leader::register_for_roles(&testbed.options, arguments.receivers + 1, &roles)?;
         Ok(Build { program, testbed, receivers })
     }
 

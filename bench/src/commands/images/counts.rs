@@ -8,7 +8,7 @@ use crate::measure::load::{TICK_US, ticks};
 
 /// What the machine did during a step.
 #[derive(Clone, Copy, Default)]
-pub(super) struct KernelCounters {
+pub struct KernelCounters {
     /// CPU time of the nodes.
     pub cpu_ticks: u64,
     /// CPU time of this process, which sends and receives.

@@ -10,7 +10,7 @@ use heliograph::{Image, MemorySource, Options, Sender};
 use serde_json::json;
 
 use crate::failure::{BenchError, failed};
-use crate::harness::names::{InboxKind, RunNames};
+use crate::harness::names::{InboxKind, RunNames, park_if_ending, run_mark};
 use crate::measure::rounds;
 use crate::parallel;
 use crate::report::numbers::{median, print_table};
@@ -107,11 +107,12 @@ impl PoolTrial<'_> {
         let mut times = Vec::new();
         loop {
             while open < in_flight && Instant::now() < from + time {
-                let number = sent.len();
+                park_if_ending();
+                let name = format!("{}.{}", sent.len(), run_mark());
                 let content = self.contents[sent.len() % self.contents.len()].clone();
                 sent.push(Some(Instant::now()));
                 sender
-                    .start(Image::new(Arc::new(MemorySource(content))).named(&number.to_string()).to(&receivers))
+                    .start(Image::new(Arc::new(MemorySource(content))).named(&name).to(&receivers))
                     .map_err(failed("sending"))?;
                 open += 1;
             }
@@ -137,8 +138,10 @@ impl PoolTrial<'_> {
     fn take(&self, number: u16, teller: &mpsc::Sender<TakenArrival>, is_over: &AtomicBool) -> Result<(), BenchError> {
         let tell = |name: &str, bytes: &[u8]| {
             let at = Instant::now();
+            let Some((name, _)) = name.split_once('.').filter(|(_, mark)| *mark == run_mark()) else { return false };
             let is_right = |number: &usize| *self.contents[number % self.contents.len()] == bytes;
             teller.send(name.parse().ok().filter(is_right).map(|number| (number, at))).expect("the turn outlives this");
+            true
         };
         // As on several machines: each has its own name, and they begin at different nodes.
         let mut options = self.options.clone();

@@ -1,28 +1,25 @@
 //! The load generator of `bench commit`, for both the cluster and its baseline.
 //!
-//! In a closed loop, a request is due when the window has room for it. With a rate, request `n` is due at `n / rate`,
-//! whatever became of the others. Its latency counts from then, also if it waits for the window or is refused first.
+//! A latency counts from when its request was due, also if that waits for the window or is refused first.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::io;
 use std::time::{Duration, Instant};
-use std::{fmt, io};
 
 use hdrhistogram::Histogram;
 use heliograph::limits::{PROBE_ANSWER_MAX, PROBE_REFUSED_WAIT};
 
-use super::intervals::{Latencies, Recorder};
+use crate::measure::pace::Pace;
 use crate::report::numbers::{histogram, record};
 
 /// A run fails if requests are pending and none is committed for this long.
 const STALL_MAX: Duration = PROBE_ANSWER_MAX;
 const REFUSED_PAUSE: Duration = PROBE_REFUSED_WAIT;
-/// After its planned end, a run sends overdue requests for up to its own duration again, and at least this long.
-const OVERTIME_MIN: Duration = Duration::from_secs(1);
 
 /// Something that commits records.
 pub trait CommitService {
     /// Queues a request, and returns its id.
-    fn queue(&mut self) -> io::Result<u64>;
+    fn queue(&mut self, bytes: usize) -> io::Result<u64>;
 
     /// Sends what is queued, waits at most `timeout` for an answer, and adds those that have arrived.
     fn exchange(&mut self, timeout: Duration, answers: &mut Vec<CommitReply>) -> io::Result<()>;
@@ -39,16 +36,7 @@ pub struct CommitReply {
     pub refusal: Option<String>,
 }
 
-#[derive(Clone, Copy)]
-pub struct CommitPlan {
-    pub in_flight: usize,
-    /// Requests a second; `None` for a closed loop.
-    pub rate: Option<u32>,
-    pub duration: Duration,
-}
-
 pub struct CommitOutcome {
-    pub latencies: Latencies,
     /// From when a request was due until it was first sent. This is part of its latency.
     pub send_delays: Histogram<u64>,
     pub per_second: f64,
@@ -58,33 +46,17 @@ pub struct CommitOutcome {
     pub unsent: u64,
 }
 
-impl CommitPlan {
-    /// When request `number` is due, given that the window has a free slot `now`. `None` if the run sends no more.
-    fn due(&self, number: u64, now: Duration) -> Option<Duration> {
-        let due = self.rate.map_or(now, |rate| Duration::from_secs(number) / rate);
-        let overtime_end = self.duration + self.duration.max(OVERTIME_MIN);
-        if due < self.duration && now < overtime_end { Some(due) } else { None }
-    }
-
-    fn unsent(&self, sent: u64) -> u64 {
-        let planned = |rate| (self.duration * rate).as_nanos().div_ceil(1_000_000_000) as u64;
-        self.rate.map_or(0, |rate| planned(rate) - sent)
-    }
-}
-
-impl fmt::Display for CommitPlan {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(rate) = self.rate {
-            write!(f, "{rate}/s, up to ")?;
-        }
-        write!(f, "{} in flight", self.in_flight)
-    }
-}
-
-/// Returns when the time is over, and every request that was sent is committed.
-pub fn run(service: &mut dyn CommitService, plan: CommitPlan) -> io::Result<CommitOutcome> {
+/// Returns when the time is over, and every request that was sent is committed. The records have the `sizes` in
+/// rotation. `on_commit` gets the latency and the size of each.
+pub fn run(
+    service: &mut dyn CommitService,
+    plan: Pace,
+    sizes: &[usize],
+    mut on_commit: impl FnMut(Duration, usize),
+) -> io::Result<CommitOutcome> {
     let mut run = Generator {
         plan,
+        sizes,
         open: BTreeMap::new(),
         retries: VecDeque::new(),
         paused_until: Duration::ZERO,
@@ -92,7 +64,6 @@ pub fn run(service: &mut dyn CommitService, plan: CommitPlan) -> io::Result<Comm
         refused: 0,
         last_refusal: None,
         send_delays: histogram(),
-        recorder: Recorder::start(),
     };
     let mut answers = Vec::new();
     let mut now = Duration::ZERO;
@@ -101,12 +72,13 @@ pub fn run(service: &mut dyn CommitService, plan: CommitPlan) -> io::Result<Comm
         service.exchange(wake.saturating_sub(service.now() - started), &mut answers)?;
         now = service.now() - started;
         for answer in answers.drain(..) {
-            run.on_answer(answer, now);
+            if let Some(request) = run.on_answer(answer, now) {
+                on_commit(now - request.due, request.bytes);
+            }
         }
     }
     let sent = run.send_delays.len();
     Ok(CommitOutcome {
-        latencies: run.recorder.finish(now),
         send_delays: run.send_delays,
         per_second: sent as f64 / now.max(plan.duration).as_secs_f64(),
         refused: run.refused,
@@ -115,12 +87,19 @@ pub fn run(service: &mut dyn CommitService, plan: CommitPlan) -> io::Result<Comm
     })
 }
 
+#[derive(Clone, Copy)]
+struct OpenRequest {
+    due: Duration,
+    bytes: usize,
+}
+
 /// The state of one run. All times count from its start.
-struct Generator {
-    plan: CommitPlan,
-    // When requests were due. open.len() + retries.len() <= plan.in_flight
-    open: BTreeMap<u64, Duration>,
-    retries: VecDeque<Duration>,
+struct Generator<'a> {
+    plan: Pace,
+    sizes: &'a [usize],
+    // open.len() + retries.len() <= plan.in_flight
+    open: BTreeMap<u64, OpenRequest>,
+    retries: VecDeque<OpenRequest>,
     paused_until: Duration,
     /// Since when the next commit has been awaited.
     waiting_since: Duration,
@@ -128,10 +107,9 @@ struct Generator {
     last_refusal: Option<String>,
     /// One for each request so far.
     send_delays: Histogram<u64>,
-    recorder: Recorder,
 }
 
-impl Generator {
+impl Generator<'_> {
     /// Queues the requests that are due. Returns the latest time for the next call, or `None` if the run is over.
     fn queue_due(&mut self, service: &mut dyn CommitService, now: Duration) -> io::Result<Option<Duration>> {
         if self.open.is_empty() && self.retries.is_empty() {
@@ -145,8 +123,8 @@ impl Generator {
         if now < self.paused_until {
             return Ok(Some(self.paused_until));
         }
-        while let Some(due) = self.retries.pop_front() {
-            self.open.insert(service.queue()?, due);
+        while let Some(request) = self.retries.pop_front() {
+            self.open.insert(service.queue(request.bytes)?, request);
         }
         while self.open.len() < self.plan.in_flight
             && let Some(due) = self.plan.due(self.send_delays.len(), now)
@@ -154,24 +132,26 @@ impl Generator {
             if due > now {
                 return Ok(Some(due));
             }
-            self.open.insert(service.queue()?, due);
+            let bytes = self.sizes[self.send_delays.len() as usize % self.sizes.len()];
+            self.open.insert(service.queue(bytes)?, OpenRequest { due, bytes });
             record(&mut self.send_delays, now - due);
         }
         // At a low rate, the last answer comes long before the end.
         Ok(if self.open.is_empty() { Some(self.plan.duration).filter(|end| now < *end) } else { Some(deadline) })
     }
 
-    fn on_answer(&mut self, answer: CommitReply, now: Duration) {
-        let Some(due) = self.open.remove(&answer.id) else { return };
+    /// Returns the request, if it is committed.
+    fn on_answer(&mut self, answer: CommitReply, now: Duration) -> Option<OpenRequest> {
+        let request = self.open.remove(&answer.id)?;
         if answer.refusal.is_none() {
-            self.recorder.record(now, now - due);
             self.waiting_since = now;
-        } else {
-            self.refused += 1;
-            self.last_refusal = answer.refusal;
-            self.retries.push_back(due);
-            self.paused_until = now + REFUSED_PAUSE;
+            return Some(request);
         }
+        self.refused += 1;
+        self.last_refusal = answer.refusal;
+        self.retries.push_back(request);
+        self.paused_until = now + REFUSED_PAUSE;
+        None
     }
 }
 
@@ -190,7 +170,7 @@ mod tests {
     }
 
     impl CommitService for Scripted {
-        fn queue(&mut self) -> io::Result<u64> {
+        fn queue(&mut self, _: usize) -> io::Result<u64> {
             self.id += 1;
             assert!(self.answer_at.replace(self.now + Duration::from_millis((self.ms_of)(self.id))).is_none());
             Ok(self.id)
@@ -213,40 +193,47 @@ mod tests {
         }
     }
 
-    fn one_second(rate: Option<u32>, ms_of: fn(u64) -> u64, refused_upto: u64) -> io::Result<CommitOutcome> {
+    fn one_second(
+        rate: Option<f64>,
+        ms_of: fn(u64) -> u64,
+        refused_upto: u64,
+    ) -> io::Result<(CommitOutcome, Histogram<u64>)> {
         let mut service = Scripted { now: Instant::now(), id: 0, answer_at: None, ms_of, refused_upto };
-        run(&mut service, CommitPlan { in_flight: 1, rate, duration: Duration::from_secs(1) })
+        let mut latencies = histogram();
+        let pace = Pace { in_flight: 1, rate, duration: Duration::from_secs(1) };
+        let outcome = run(&mut service, pace, &[1], |latency, _| record(&mut latencies, latency))?;
+        Ok((outcome, latencies))
     }
 
-    fn ms(outcome: &CommitOutcome, percentile: f64) -> f64 {
-        (at_us(&outcome.latencies.all, percentile) / 1e3).round()
+    fn ms(latencies: &Histogram<u64>, percentile: f64) -> f64 {
+        (at_us(latencies, percentile) / 1e3).round()
     }
 
     #[test]
     fn stall_counts_for_every_request_that_was_due_meanwhile() {
         let stall = |id| if id == 1 { 500 } else { 1 };
-        assert_eq!(ms(&one_second(None, stall, 0).unwrap(), 99.0), 1.0);
-        let outcome = one_second(Some(100), stall, 0).unwrap();
-        assert_eq!((outcome.latencies.all.len(), outcome.unsent), (100, 0));
-        assert_eq!([50.0, 75.0, 100.0].map(|percentile| ms(&outcome, percentile)), [50.0, 275.0, 500.0]);
+        assert_eq!(ms(&one_second(None, stall, 0).unwrap().1, 99.0), 1.0);
+        let (outcome, latencies) = one_second(Some(100.0), stall, 0).unwrap();
+        assert_eq!((latencies.len(), outcome.unsent), (100, 0));
+        assert_eq!([50.0, 75.0, 100.0].map(|percentile| ms(&latencies, percentile)), [50.0, 275.0, 500.0]);
     }
 
     #[test]
     fn refused_request_keeps_the_time_at_which_it_was_due() {
-        let outcome = one_second(Some(1), |_| 1, 2).unwrap();
-        assert_eq!((outcome.refused, ms(&outcome, 100.0)), (2, 23.0));
+        let (outcome, latencies) = one_second(Some(1.0), |_| 1, 2).unwrap();
+        assert_eq!((outcome.refused, ms(&latencies, 100.0)), (2, 23.0));
         assert_eq!(outcome.last_refusal.unwrap(), "busy");
     }
 
     #[test]
     fn overload_ends_and_counts_what_was_never_sent() {
-        let outcome = one_second(Some(1000), |_| 10, 0).unwrap();
+        let (outcome, _) = one_second(Some(1000.0), |_| 10, 0).unwrap();
         assert_eq!((outcome.unsent, outcome.per_second), (800, 100.0));
     }
 
     #[test]
     fn silence_and_endless_refusals_end_the_run() {
         assert!(one_second(None, |_| 3_600_000, 0).is_err());
-        assert!(one_second(Some(10), |_| 1, u64::MAX).is_err());
+        assert!(one_second(Some(10.0), |_| 1, u64::MAX).is_err());
     }
 }

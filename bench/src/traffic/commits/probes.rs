@@ -20,16 +20,15 @@ pub struct ProbeClient {
     /// Refusals by reason, including those of the warm-up.
     pub refusals: BTreeMap<String, u64>,
     connection: Connection,
-    record_bytes: usize,
     id_last: u64,
 }
 
 impl ProbeClient {
-    pub fn connect(address: &str, options: &Options, record_bytes: usize) -> Result<ProbeClient, BenchError> {
+    pub fn connect(address: &str, options: &Options) -> Result<ProbeClient, BenchError> {
         let timeout = CONNECT_MAX;
         match Connection::open(address, options.key.as_ref(), CoreSelector::Any, options.cluster, timeout) {
             Ok((connection, welcome)) => {
-                Ok(ProbeClient { node: welcome.node, refusals: BTreeMap::new(), connection, record_bytes, id_last: 0 })
+                Ok(ProbeClient { node: welcome.node, refusals: BTreeMap::new(), connection, id_last: 0 })
             }
             Err(
                 ConnectFailure::Unreachable { text }
@@ -41,9 +40,9 @@ impl ProbeClient {
 }
 
 impl CommitService for ProbeClient {
-    fn queue(&mut self) -> io::Result<u64> {
+    fn queue(&mut self, bytes: usize) -> io::Result<u64> {
         self.id_last += 1;
-        let probe = ClientRequest::Probe { request: RequestId(self.id_last), payload: vec![0x5a; self.record_bytes] };
+        let probe = ClientRequest::Probe { request: RequestId(self.id_last), payload: vec![0x5a; bytes] };
         self.connection.send(&probe, &[])?;
         Ok(self.id_last)
     }

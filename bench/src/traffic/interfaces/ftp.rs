@@ -13,12 +13,13 @@ use super::arrivals::Expected;
 use super::background::Background;
 use super::batch::Batch;
 use super::modules::Interpreters;
+use super::native;
 use super::site::Site;
-use super::{http, native};
 use crate::failure::{BenchError, failed};
 use crate::harness::programs::output_of;
 use crate::harness::testbed::{RECEIVER, TIMEOUT};
 use crate::traffic::gateway_connection::connect;
+use crate::traffic::http_inbox;
 
 const CAMERAS_MAX: usize = 16;
 const PASSWORD_BYTES: usize = 16;
@@ -80,7 +81,7 @@ impl FtpServer {
         let upload = |camera: &mut Camera, number| {
             camera.upload(&batch.path(number), batch.bytes(number)).map_err(failed("an upload"))
         };
-        native::receive(site, batch, Expected::Unlabelled, |_| http::share(&mut cameras, batch.count, upload))
+        native::receive(site, batch, Expected::Unlabelled, |_| http_inbox::share(&mut cameras, batch.count, upload))
     }
 }
 

@@ -1,22 +1,19 @@
 //! A cluster as users deploy it, with HTTP, S3, a client's key, and the names that the rows use.
 
-use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cluster::address::{free_ports, own_address};
-use gateway::S3Secret;
 use heliograph::{Client, Details, RouteRule};
 use proto::ids::InboxSeq;
 use seal::Keys;
 
 use crate::failure::{BenchError, failed};
-use crate::harness::keys;
+use crate::harness::endpoints::NodeEndpoints;
 use crate::harness::programs::finish;
-use crate::harness::testbed::{Gateways, RECEIVER, TIMEOUT, Testbed, TestbedLayout};
+use crate::harness::testbed::{RECEIVER, TIMEOUT, Testbed, TestbedLayout};
 
 /// The name under which all images are sent, and that of the client's key.
 pub const SENDER: &str = "bench-camera";
@@ -44,25 +41,15 @@ pub struct Site {
     helio: PathBuf,
     folder: PathBuf,
     /// Dropped last, because the nodes read the secret in it.
-    _secret: tempfile::TempDir,
+    _endpoints: NodeEndpoints,
 }
 
 impl Site {
     /// Starts three nodes of `helio`, with their data below `dir`.
     pub fn start(helio: &Path, dir: &Path) -> Result<Site, BenchError> {
         let helio = std::path::absolute(helio).map_err(failed("the program"))?;
-        let secret = tempfile::tempdir().map_err(failed("a directory"))?;
-        let secret_file = secret.path().join("s3.secret");
-        let text = S3Secret::new_text().map_err(failed("a secret for S3"))?;
-        keys::write_secret(&secret_file, &text).map_err(failed("a secret for S3"))?;
-
         let mut layout = TestbedLayout::new(dir, 0)?.deployed(true).run_by(Some(&helio))?;
-        let host = own_address();
-        let ports = free_ports(host, layout.setup.nodes as usize).map_err(failed("ports for S3"))?;
-        let endpoints = Vec::from_iter(ports.into_iter().map(|port| SocketAddr::new(host, port)));
-        let secret_flag = format!("--s3-secret={}", secret_file.display());
-        layout.flags = endpoints.iter().map(|address| vec![format!("--s3={address}"), secret_flag.clone()]).collect();
-        layout.gateways = Gateways::InNodes;
+        let endpoints = NodeEndpoints::add_to(&mut layout)?;
         let testbed = layout.start()?;
 
         let ring = testbed.client()?.status().map_err(failed("the status"))?.ring;
@@ -74,9 +61,9 @@ impl Site {
         let home = ring.home(RECEIVER).ok_or("the inbox has no home")?.node.0 as usize - 1;
         let folder = std::path::absolute(testbed.cluster.folder()).map_err(failed("--dir"))?;
         let site = Site {
-            key_file: secret.path().join("client.pem"),
+            key_file: endpoints.make_key(&testbed, &helio, SENDER)?,
             http: testbed.gateways[home],
-            s3: endpoints[home],
+            s3: endpoints.s3[home],
             route: name_like("route")?,
             sealed: name_like("sealed")?,
             replayed: name_like("replayed")?,
@@ -84,11 +71,9 @@ impl Site {
             helio,
             folder,
             testbed,
-            _secret: secret,
+            _endpoints: endpoints,
         };
         site.register()?;
-        let rights = ["--send-as=*", "--send-to=*", "--receive=*", "--s3", &secret_flag];
-        finish(site.helio(&["keys", "client", SENDER]).args(rights).arg("--out").arg(&site.key_file))?;
         Ok(site)
     }
 
@@ -109,13 +94,6 @@ impl Site {
         command.env("HOME", &self.folder);
         command.envs(["PATH", "TMPDIR"].into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
         command
-    }
-
-    /// The value of a line `NAME = VALUE` in the credentials for S3.
-    pub fn s3_credential(&self, name: &str) -> Result<String, BenchError> {
-        let text = fs::read_to_string(self.key_file.with_extension("s3")).map_err(failed("the credentials for S3"))?;
-        let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(" = "));
-        Ok(value.ok_or_else(|| format!("the credentials for S3 lack {name}"))?.to_owned())
     }
 
     /// Ends a turn: no image may be left, and the histories are deleted.

@@ -197,6 +197,8 @@ impl<'a> BandwidthTraffic<'a> {
             self.tally.lock().unwrap_or_else(PoisonError::into_inner).note(name, bytes == *self.load.image);
             self.received.fetch_add(1, Relaxed);
             _ = queue.backlog.fetch_update(Relaxed, Relaxed, |backlog| backlog.checked_sub(1));
+            // Nobody else knows these nodes.
+            true
         };
         let worker = if self.case.to == Destination::Workers { Some(format!("worker-{number}")) } else { None };
         take_until(&self.options, &queue.name, worker.as_deref(), READER_POLL_INTERVAL, &self.stops_reading, note)
