@@ -358,12 +358,21 @@ def three_nodes(own: Machine, nodes: list[Machine]) -> None:
 
 def benchmarks(own: Machine) -> None:
     """Short runs, whose figures mean nothing."""
-    for part in ["commit --as-deployed", "images --as-deployed", "commit --nodes", "images --nodes"]:
-        block = re.sub(r" --seconds \d+", "", BENCHMARKING.block(part)).strip()
-        assert "p99" in own.run(f"{block} --seconds 1")
+    def short(part: str) -> str:
+        return re.sub(r"--seconds \d+", "--seconds 1", BENCHMARKING.block(part)).strip()
+
+    for part in ["images --size 256K", "commit --rate", "--p99-below", "--protocol s3"]:
+        assert "p99" in own.run(f"{short(part)} --local")
+    for part in ["commit --nodes", "HELIO_KEY=bench.pem"]:
+        assert "p99" in own.run(short(part))
+    start, load = short("--start-at").replace("+60", "+15").splitlines()
+    own.run(f"{start}\n{load} &\n{load.replace('first', 'second')}\nwait $!")
+    assert "2 load machines" in own.run(short("helio-bench merge"))
+    unused = [block for block in BENCHMARKING.unused if "helio-bench" in block]
+    assert not unused, f"benchmarks that were not run: {unused}"
     follow(own, "helio-bench --help")
     follow(own, "helio-bench disk", "--seconds 1")
-    follow(own, "helio-bench failover", "--kills 1")
+    follow(own, "helio-bench failover", "--kills 1 --local")
 
 
 def readable(machine: Machine, user: str, paths: list[str]) -> list[str]:
