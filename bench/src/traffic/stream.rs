@@ -138,7 +138,7 @@ impl<'a> Stream<'a> {
         let send = || {
             parallel::map((0..plan.sending_connections()).zip(early), |(number, connection)| {
                 let connection = connection.map_or_else(|| senders::connect(self.options, plan, number), Ok)?;
-                senders::send(&state, number, connection)
+                senders::send(&state, plan.first_sender() + number, connection)
             })
         };
         let (received, sent) = match plan.mode {
@@ -211,8 +211,7 @@ impl<'a> Stream<'a> {
             gateway: None,
             ..self.plan.clone()
         };
-        let number = self.plan.backlog_sender();
-        let sent = senders::send(&self.state(&plan), number, senders::connect(self.options, &plan, number)?)?;
+        let sent = senders::send(&self.state(&plan), 0, senders::connect(self.options, &plan, 0)?)?;
         if sent.accepted.len() < plan.backlog {
             let why = sent.first_failure.as_deref().unwrap_or("that took an hour");
             return Err(

@@ -103,9 +103,10 @@ impl StreamPlan {
         }
     }
 
-    /// The number of the connection that sends a backlog.
-    pub fn backlog_sender(&self) -> usize {
-        self.sending_connections()
+    /// The number in the images of the first of those connections. A backlog has the number 0: S3 lists objects by
+    /// name, and receivers would never get to a backlog that is listed behind the new images.
+    pub fn first_sender(&self) -> usize {
+        usize::from(self.mode.begins_with_backlog())
     }
 
     /// The most images that may be sent and not yet received.

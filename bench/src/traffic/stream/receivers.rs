@@ -119,7 +119,7 @@ impl StreamReceiver<'_> {
         let image = StreamImage::from_name(name).ok_or_else(|| foreign_image(self.inbox()))?;
         counts.on_received(self.index);
         let result = || self.result.lock().unwrap_or_else(PoisonError::into_inner);
-        if plan.mode.begins_with_backlog() && image.sender == plan.backlog_sender() {
+        if image.sender < plan.first_sender() {
             if let Some(timeline) = timeline {
                 timeline.record(Series::Received, waited, bytes.len());
             }

@@ -121,7 +121,8 @@ impl StreamState<'_> {
                 return None;
             }
             let now = self.begin.elapsed();
-            let due = plan.pace().due(turn * plan.sending_connections() as u64 + sender as u64, now)?;
+            let number = turn * plan.sending_connections() as u64 + (sender - plan.first_sender()) as u64;
+            let due = plan.pace().due(number, now)?;
             if due > now {
                 thread::sleep(SLEEP_MAX.min(due - now));
             } else if self.counts.try_add(plan.unreceived_max()) {
