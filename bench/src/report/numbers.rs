@@ -9,8 +9,8 @@ use console::{Alignment, measure_text_width, pad_str};
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
-/// Longer durations count as this: one minute.
-const NANOS_MAX: u64 = 60_000_000_000;
+/// Longer durations count as this: three hours. An image behind a backlog can wait for as long as a run lasts.
+const NANOS_MAX: u64 = 3 * 3_600_000_000_000;
 /// Significant digits that a histogram keeps.
 const DIGITS: u8 = 3;
 
@@ -128,7 +128,7 @@ mod tests {
         }
         assert!((at_us(&found, 50.0) - 500.0).abs() < 1.0, "{}", at_us(&found, 50.0));
         assert!((at_us(&found, 99.0) - 990.0).abs() < 2.0, "{}", at_us(&found, 99.0));
-        record(&mut found, Duration::from_secs(3600));
-        assert!(found.max() >= 59_000_000_000, "{}", found.max());
+        record(&mut found, Duration::from_secs(86_400));
+        assert!(found.max() >= 10_000_000_000_000, "{}", found.max());
     }
 }
