@@ -359,7 +359,8 @@ def three_nodes(own: Machine, nodes: list[Machine]) -> None:
 def benchmarks(own: Machine) -> None:
     """Short runs, whose figures mean nothing."""
     def short(part: str) -> str:
-        return re.sub(r"--seconds \d+", "--seconds 1", BENCHMARKING.block(part)).strip()
+        block = BENCHMARKING.block(part).replace("--backlog 1000", "--backlog 50")
+        return re.sub(r"--seconds \d+", "--seconds 1", block).strip()
 
     for part in ["images --size 256K", "commit --rate", "--p99-below", "--protocol s3"]:
         assert "p99" in own.run(f"{short(part)} --local")
