@@ -5,6 +5,7 @@ pub mod interval_log;
 pub mod leader;
 pub mod load;
 pub mod loopback;
+pub mod nodes;
 pub mod pace;
 pub mod period;
 pub mod rounds;

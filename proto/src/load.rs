@@ -151,11 +151,6 @@ impl LoadCounters {
         self.uploading_us.saturating_add(self.storing_us).saturating_add(self.committing_us)
     }
 
-    /// The core that has had the least idle time, with its number.
-    pub fn busiest_core(&self) -> Option<(usize, CoreLoad)> {
-        self.cores.iter().copied().enumerate().max_by_key(|(_, core)| core.busy_us())
-    }
-
     /// The entry of a node, which is added if it is missing. `None` if there are too many.
     pub fn peer(&mut self, node: NodeId) -> Option<&mut PeerLoad> {
         if self.peers.len() < PEER_LOADS_MAX && self.peers.iter().all(|peer| peer.node != node) {

@@ -371,6 +371,7 @@ def benchmarks(own: Machine) -> None:
     assert "2 load machines" in own.run(short("helio-bench merge"))
     unused = [block for block in BENCHMARKING.unused if "helio-bench" in block]
     assert not unused, f"benchmarks that were not run: {unused}"
+    assert "many inboxes" in follow(own, "helio cluster self-test", "--yes --seconds 0.2")
     follow(own, "helio-bench --help")
     follow(own, "helio-bench disk", "--seconds 1")
     follow(own, "helio-bench failover", "--kills 1 --local")

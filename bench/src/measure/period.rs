@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use serde_json::{Value, json};
 
 use super::load::{self, CpuLoad, CpuSnapshot};
+use super::nodes::{self, NodeCosts};
 use super::pace::Pace;
 use super::timeline::{self, Series, SeriesRecord, Timeline};
 use crate::failure::BenchError;
@@ -43,6 +44,8 @@ pub struct Period {
     /// Of this machine.
     pub load: CpuLoad,
     is_remote: bool,
+    /// Of a running cluster.
+    costs: Option<NodeCosts>,
 }
 
 /// Sleeps until it is time to connect for a period that begins at `start_at`, after this warm-up.
@@ -67,13 +70,15 @@ pub fn measure<T>(
     }
     let began = SystemTime::now();
     let before = CpuSnapshot::now(&processes);
-    let (worked, mut series) = timeline::record_during(plan.series, work);
-    let load = before.until(CpuSnapshot::now(&processes));
+    let record = || (timeline::record_during(plan.series, work), before.until(CpuSnapshot::now(&processes)));
+    let (recorded, costs) =
+        if subject.is_remote() { nodes::during(&subject.options, record) } else { (record(), None) };
+    let ((worked, mut series), load) = recorded;
     let (outcome, PaceOutcome { offered_for, unsent }) = worked?;
     for record in &mut series {
         record.lasted = record.lasted.max(offered_for);
     }
-    Ok((outcome, Period { pace: plan.pace, began, series, unsent, load, is_remote: subject.is_remote() }))
+    Ok((outcome, Period { pace: plan.pace, began, series, unsent, load, is_remote: subject.is_remote(), costs }))
 }
 
 fn wait_until(start: SystemTime) -> Result<(), BenchError> {
@@ -112,6 +117,12 @@ impl Period {
                 round(self.load.ours * 100.0),
                 self.load.others_percent()
             ));
+            let unknown =
+                "the nodes' costs are unknown: they need two seconds or more, and all nodes of 0.7.0 or newer";
+            let costs = self.costs.as_ref().map(|costs| costs.remarks(self.main().per_second()));
+            remarks.extend(
+                costs.unwrap_or_else(|| vec![unknown.to_owned()]).iter().map(|line| format!("{}: {line}", self.pace)),
+            );
         }
         remarks
     }
@@ -125,5 +136,8 @@ impl Period {
         };
         step["unsent"] = json!(self.unsent);
         step["load"] = self.load.json();
+        if let Some(costs) = &self.costs {
+            costs.add_to_json(step, self.main().per_second());
+        }
     }
 }

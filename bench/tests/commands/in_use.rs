@@ -104,6 +104,17 @@ impl InUse {
 }
 
 #[test]
+fn report_has_the_costs_of_the_nodes_themselves() {
+    let site = InUse::start();
+    let report = site.run("images --in-flight 4 --seconds 2.5 --json", 0, "");
+    let report: serde_json::Value = serde_json::from_str(&report).unwrap();
+    let step = &report["steps"][0];
+    assert!(step["nodes_cpu_us"].as_f64() > Some(0.0), "{step}");
+    assert!(step["nodes"][0]["load"]["drives"][0]["written_bytes_per_second"].as_u64() > Some(0), "{step}");
+    assert!(step.get("bottleneck").is_some(), "{step}");
+}
+
+#[test]
 fn finished_runs_change_nothing() {
     let mut site = InUse::start();
     let tables = site.run(&format!("{BRIEF} --receivers 2 --sealed"), 0, "");

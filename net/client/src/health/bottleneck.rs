@@ -106,6 +106,13 @@ impl Bottleneck {
         unexplained.or(behind.map(|_| receiver))
     }
 
+    /// The core, drive or path that is full, whether or not images wait.
+    #[doc(hidden)]
+    pub fn full_resource(loads: &[(NodeId, &LoadCounters)], leader: NodeId) -> Option<Bottleneck> {
+        let cluster = ClusterLoad { nodes: loads.to_vec() };
+        cluster.full_resource(leader, &cluster.full_paths())
+    }
+
     /// One word for programs. Expect new ones in later releases.
     pub fn kind(&self) -> &'static str {
         match self {
