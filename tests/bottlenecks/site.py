@@ -15,7 +15,7 @@ from shape import chosen
 CGROUPS = Path("/sys/fs/cgroup")
 NUMBERS = (1, 2, 3)
 #: Of the CPU quotas.
-PERIOD_US = 20_000
+PERIOD_US = 50_000
 
 
 def run(words):

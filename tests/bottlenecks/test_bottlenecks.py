@@ -15,7 +15,7 @@ from harness.checks import equal, pause, until
 PORT = "24mbit"
 DRIVE_BYTES_PER_SECOND = 4_000_000
 #: With so many receivers, every node is the home of about a third.
-MANY_INBOXES = "--size=128K --senders=6 --receivers=60 --in-flight=4"
+MANY_INBOXES = "--size=64K --senders=12 --receivers=60 --in-flight=4"
 ONE_INBOX = "--size=128K --in-flight=16"
 LOADS = {"one_inbox": ONE_INBOX, "many_inboxes": MANY_INBOXES}
 #: The status judges the last five seconds.
@@ -89,8 +89,8 @@ def test_one_drive_is_named(site):
 def test_one_core_is_named(site):
     use_all_nodes(site)
     follower = min(set(NUMBERS) - {site.status()["leader"]})
-    site.limit_cpu(site.thread_of(follower, 1), 0.05)
-    with site.load("--size=128K --senders=4 --receivers=20 --in-flight=4"):
+    site.limit_cpu(site.thread_of(follower, 1), 0.02)
+    with site.load("--size=128K --senders=12 --receivers=60 --in-flight=4"):
         assert f"core 1 of n{follower}" in expect(site, "core", [follower], is_healthy=False)["reason"]
 
 
@@ -106,12 +106,12 @@ def test_slow_receiver_is_named(site):
     cluster = site.cluster
     cluster.run("register", "gallery")
     (cluster.folder / "images").mkdir()
-    for number in range(400):
+    for number in range(1000):
         (cluster.folder / f"images/{number}.bin").write_bytes(os.urandom(256 << 10))
     cluster.run("send", "-r", "images", "--from=camera", "--to=gallery")
     receiver = cluster.spawn("receiver", "inbox", "gallery", "--out=received")
     try:
-        site.limit_cpu(receiver.pid, 0.05, "cgroup.procs")
+        site.limit_cpu(receiver.pid, 0.02, "cgroup.procs")
         assert "a receiver at" in expect(site, "receiver")["reason"]
     finally:
         receiver.kill()

@@ -15,6 +15,8 @@ use super::wording::{counted, node_list, rate_text, time_text};
 const PERIOD_US_MIN: u64 = 1_000_000;
 /// A core, drive or connection is full if it is busy for this share of the time.
 const FULL_SHARE: f64 = 0.8;
+/// A drive or port is often full if it is busy for this share of the time.
+const OFTEN_SHARE: f64 = 0.5;
 /// A core that has idle time is still the limit if it waits for a CPU for this share of the time.
 const STARVED_SHARE: f64 = 0.3;
 /// A drive that always has one request may well do more. It is full if it has this many on average, and they take
@@ -87,7 +89,7 @@ impl Bottleneck {
         if behind.is_some() && growth > accepted / 2.0 {
             return Some(receiver);
         }
-        let paths = cluster.full_paths();
+        let paths = cluster.paths(FULL_SHARE);
         let under_way = cluster.sum(|load| load.share(load.waited_us()));
         let is_busy = under_way >= UNDER_WAY_MIN || !paths.is_empty();
         let is_delivering =
@@ -103,14 +105,14 @@ impl Bottleneck {
         // Under a load that has just begun or ended, nothing has been full for the whole period.
         let is_steady = cluster.max(|load| load.share(load.loaded_us)) >= STEADY_SHARE;
         let unexplained = if is_steady { cluster.long_wait().or_else(|| cluster.senders()) } else { None };
-        unexplained.or(behind.map(|_| receiver))
+        unexplained.map(|found| cluster.often_full_resource().unwrap_or(found)).or(behind.map(|_| receiver))
     }
 
     /// The core, drive or path that is full, whether or not images wait.
     #[doc(hidden)]
     pub fn full_resource(loads: &[(NodeId, &LoadCounters)], leader: NodeId) -> Option<Bottleneck> {
         let cluster = ClusterLoad { nodes: loads.to_vec() };
-        cluster.full_resource(leader, &cluster.full_paths())
+        cluster.full_resource(leader, &cluster.paths(FULL_SHARE))
     }
 
     /// One word for programs. Expect new ones in later releases.
@@ -234,9 +236,16 @@ impl ClusterLoad<'_> {
     /// A core that waits for CPUs, but has idle time, is named only if nothing else is full.
     fn full_resource(&self, leader: NodeId, paths: &[FullPath]) -> Option<Bottleneck> {
         self.core(leader, |busy, _| busy >= FULL_SHARE)
-            .or_else(|| self.drive())
+            .or_else(|| self.drive(FULL_SHARE))
             .or_else(|| self.network(paths))
             .or_else(|| self.core(leader, |_, waiting| waiting >= STARVED_SHARE))
+    }
+
+    /// Senders that wait for all nodes fill one after the other, so none is full all the time. A queue tells them from
+    /// a resource that is merely in use.
+    fn often_full_resource(&self) -> Option<Bottleneck> {
+        let is_port = |found: &Bottleneck| matches!(found, Bottleneck::Port { .. });
+        self.drive(OFTEN_SHARE).or_else(|| self.network(&self.paths(OFTEN_SHARE)).filter(is_port))
     }
 
     /// The busiest core that `is_full`, by the shares of its time in which it is busy, and waits for a CPU. The leader's
@@ -261,10 +270,10 @@ impl ClusterLoad<'_> {
         })
     }
 
-    /// The drive with the longest queue, of those that are full.
-    fn drive(&self) -> Option<Bottleneck> {
+    /// The drive with the longest queue, of those that have one and are busy for this share of the time.
+    fn drive(&self, share_min: f64) -> Option<Bottleneck> {
         let is_full = |load: &LoadCounters, drive: &DriveLoad| {
-            load.share(drive.busy_us) >= FULL_SHARE
+            load.share(drive.busy_us) >= share_min
                 && load.share(drive.request_us()) >= DRIVE_QUEUE_MIN
                 && drive.latency_us() >= DRIVE_LATENCY_US_MIN
         };
@@ -280,18 +289,18 @@ impl ClusterLoad<'_> {
         })
     }
 
-    /// Those between nodes come first.
-    fn full_paths(&self) -> Vec<FullPath> {
+    /// The paths that are busy for this share of the time. Those between nodes come first.
+    fn paths(&self, share_min: f64) -> Vec<FullPath> {
         let mut paths = Vec::new();
         for &(node, load) in &self.nodes {
-            let full = load.peers.iter().filter(|peer| load.share(peer.receiving_us) >= FULL_SHARE);
+            let full = load.peers.iter().filter(|peer| load.share(peer.receiving_us) >= share_min);
             paths.extend(full.map(|peer| FullPath { from: Some(peer.node), to: Some(node) }));
         }
         for &(node, load) in &self.nodes {
-            if load.share(load.from_sender_us) >= FULL_SHARE {
+            if load.share(load.from_sender_us) >= share_min {
                 paths.push(FullPath { from: None, to: Some(node) });
             }
-            if load.share(load.to_receiver_us) >= FULL_SHARE {
+            if load.share(load.to_receiver_us) >= share_min {
                 paths.push(FullPath { from: Some(node), to: None });
             }
         }

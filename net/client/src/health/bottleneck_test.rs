@@ -194,6 +194,30 @@ fn senders_that_wait_for_each_acceptance_are_the_limit() {
 }
 
 #[test]
+fn senders_that_wait_for_a_drive_or_port_that_is_often_full_are_not_blamed() {
+    let drive = |prompt_arrivals| {
+        move |nodes: &mut [LoadCounters; 3]| {
+            nodes[1].prompt_arrivals = prompt_arrivals;
+            fill_drive(&mut nodes[2]);
+            nodes[2].drives[0].busy_us = SECOND * 7 / 10;
+        }
+    };
+    check(drive(100), "drive n3: /data");
+    check(drive(0), "");
+    let path = |is_delayed| {
+        move |nodes: &mut [LoadCounters; 3]| {
+            nodes[1].prompt_arrivals = 100;
+            nodes[1].from_sender_us = SECOND * 7 / 10;
+            if is_delayed {
+                delay_port(nodes, 2);
+            }
+        }
+    };
+    check(path(true), "port n2: port of n2");
+    check(path(false), "senders: window");
+}
+
+#[test]
 fn load_that_has_just_begun_is_not_blamed_on_the_senders() {
     check(|nodes| nodes[1] = LoadCounters { prompt_arrivals: 100, loaded_us: SECOND / 2, ..nodes[1].clone() }, "");
 }

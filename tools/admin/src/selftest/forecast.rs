@@ -1,8 +1,9 @@
 //! The rate of large images and the commit latency that follow from a self-test.
 //!
-//! The load is that of `bench images`: senders and receivers connect to the home. So with two copies, the home receives
-//! an image once, stores it, and sends it twice; another node receives and stores it. Clients, and the work that each
-//! image takes whatever its size, are left out.
+//! The load is that of `bench images`. The sender and the receiver of one inbox connect to its home. So with two copies,
+//! the home receives an image once, stores it, and sends it twice; another node receives and stores it. A sender to many
+//! inboxes stays at one node, which adds a hop unless that node is a holder. Clients, and the work that each image takes
+//! whatever its size, are left out.
 
 use std::time::Duration;
 
@@ -11,6 +12,10 @@ use proto::ring::{Ring, first_serving_core};
 use proto::selftest::CoreSpeed;
 
 use super::Measurements;
+
+/// Inboxes and senders fall on nodes by chance, so some nodes are full while others are not. `bench scaling` reaches
+/// about this share of what all ports allow.
+const EVENNESS: f64 = 0.85;
 
 /// What bounds a rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,25 +47,30 @@ impl Forecast<'_> {
     pub fn many_inboxes(&self) -> Option<Bound> {
         let mut bounds = Vec::new();
         for (node, share) in self.ring.shares().filter(|(_, share)| *share > 0.0) {
-            let sent = share * f64::from(self.copies);
+            let stored = (share * f64::from(self.copies)).min(1.0);
+            // Of the images that reach it from senders, it stores the same part as of all others.
+            let carried = stored + share * (1.0 - stored);
             let cores = self.found.cores.get(&node)?;
             let serving = cores.iter().skip(first_serving_core(cores.len() as u16).0.into());
-            bounds.push(bound(node, Resource::Cores, serving.map(|core| self.core_rate(core, 2.0)).sum(), sent));
-            bounds.push(self.storing(node, sent.min(1.0))?);
-            bounds.extend(self.found.send_rate(node).map(|rate| bound(node, Resource::Port, rate, sent)));
+            bounds.push(bound(node, Resource::Cores, serving.map(|core| self.core_rate(core, 2.0)).sum(), carried));
+            bounds.push(bound(node, Resource::Drives, self.found.drive_rate(node)?, stored));
+            let port = self.found.send_rate(node).into_iter().chain(self.found.receive_rate(node)).min();
+            bounds.extend(port.map(|rate| bound(node, Resource::Port, rate, carried)));
         }
-        bounds.into_iter().min()
+        let evenness = if self.ring.members().len() > usize::from(self.copies) { EVENNESS } else { 1.0 };
+        let lowest = bounds.into_iter().min()?;
+        Some(Bound { bytes_per_second: (lowest.bytes_per_second as f64 * evenness) as u64, ..lowest })
     }
 
     /// With one inbox, which has this home.
     pub fn one_inbox(&self, home: NodeId) -> Option<Bound> {
         let copies = f64::from(self.copies);
         let others = self.ring.shares().filter(|(node, share)| *node != home && *share > 0.0);
-        let mut holders = Vec::from_iter(others.filter_map(|(node, _)| self.storing(node, 1.0)));
+        let mut holders = Vec::from_iter(others.filter_map(|(node, _)| self.storing(node)));
         holders.sort_unstable_by(|one, other| other.cmp(one));
         // A copy that is late goes to another node, so the fastest ones count.
         let mut bounds = holders.get(..usize::from(self.copies).saturating_sub(1))?.to_vec();
-        bounds.push(self.storing(home, 1.0)?);
+        bounds.push(self.storing(home)?);
         bounds.push(bound(home, Resource::Cores, self.core_rate(&self.found.slowest_core(home)?, 1.0 + copies), 1.0));
         bounds.extend(self.found.send_rate(home).map(|rate| bound(home, Resource::Port, rate, copies)));
         bounds.into_iter().min()
@@ -77,10 +87,10 @@ impl Forecast<'_> {
         times_us.get(voters.len() / 2).copied().map(Duration::from_micros)
     }
 
-    /// The bound of a node that receives and stores this share of all bytes.
-    fn storing(&self, node: NodeId, share: f64) -> Option<Bound> {
-        let drives = bound(node, Resource::Drives, self.found.drive_rate(node)?, share);
-        let port = self.found.receive_rate(node).map(|rate| bound(node, Resource::Port, rate, share));
+    /// The bound of a node that receives and stores all bytes.
+    fn storing(&self, node: NodeId) -> Option<Bound> {
+        let drives = bound(node, Resource::Drives, self.found.drive_rate(node)?, 1.0);
+        let port = self.found.receive_rate(node).map(|rate| bound(node, Resource::Port, rate, 1.0));
         Some(port.map_or(drives, |port| port.min(drives)))
     }
 

@@ -48,12 +48,14 @@ fn odd(found: &Measurements) -> Vec<String> {
 #[test]
 fn each_copy_passes_a_port_and_a_drive() {
     let mut found = measured();
-    assert_eq!(forecast(&found, 2, |all| short(all.many_inboxes())), (150, Resource::Port));
+    assert_eq!(forecast(&found, 2, |all| short(all.many_inboxes())), (109, Resource::Port));
     assert_eq!(forecast(&found, 3, |all| short(all.many_inboxes())), (100, Resource::Port));
     assert_eq!(forecast(&found, 2, |all| short(all.one_inbox(NodeId(1)))), (50, Resource::Port));
-    set_drive(&mut found, 2, 20);
-    assert_eq!(forecast(&found, 2, |all| short(all.many_inboxes())), (30, Resource::Drives));
+    set_drive(&mut found, 2, 40);
+    assert_eq!(forecast(&found, 2, |all| short(all.many_inboxes())), (51, Resource::Drives));
     assert_eq!(forecast(&found, 2, |all| short(all.one_inbox(NodeId(1)))), (50, Resource::Port));
+    assert_eq!(forecast(&found, 3, |all| short(all.one_inbox(NodeId(1)))), (33, Resource::Port));
+    set_drive(&mut found, 2, 20);
     assert_eq!(forecast(&found, 3, |all| short(all.one_inbox(NodeId(1)))), (20, Resource::Drives));
 }
 

@@ -98,7 +98,7 @@ impl<'a> Report<'a> {
             say!("no node is much slower than the others");
         }
         let copies = self.forecast.copies;
-        say!("with large images and {copies} {}, expect at most:", if copies == 1 { "copy" } else { "copies" });
+        say!("with large images and {copies} {}, expect about:", if copies == 1 { "copy" } else { "copies" });
         say!("  many inboxes  {}", bound_text(self.forecast.many_inboxes()));
         say!("  one inbox     {}", bound_text(self.slowest_inbox()));
         say!(
