@@ -39,8 +39,9 @@ fn cluster_and_log_tell_each_leader_and_cause_after_snapshots_and_restarts() {
     let log = |words: &[&str]| helio("", &[&["log"], words, &[data.to_str().unwrap()]].concat()).ok().stdout;
     let dump = log(&["dump", "--kind", "election"]);
     let line = dump.lines().find(|line| line.contains(&format!("n{leader} leads, cause: {cause}"))).expect(&dump);
-    // The time of a record is exact to a second.
-    assert!(utc_time::parse(line.rsplit(' ').next().unwrap()).unwrap() + 1000 >= started_ms, "{line}");
+    assert_eq!(utc_time::parse(line.rsplit(' ').next().unwrap()).ok(), handed_over["time_ms"].as_u64(), "{line}");
+    let time = handed_over["time_ms"].to_string();
+    assert!(log(&["dump", "--kind", "election", "--since", &time, "--until", &time]).contains(&cause));
     let timelines = json_lines(&log(&["dump", "--kind", "timeline", "--json"]));
     let logged = Vec::from_iter(timelines.iter().map(|entry| &entry["record"]["body"]["election"]));
     assert_eq!(logged[0]["cause"] == "first", logged[0]["term"] == json_lines(&log(&["dump", "--json"]))[0]["term"]);

@@ -374,7 +374,7 @@ impl<'a> PrintableEntry<'a> {
                 format!("link {:?}: {action:?}, cluster {} at {}", link.name, link.cluster, link.addresses.join(","))
             }
         };
-        format!("{what}, at {}", utc_time::format(record.wall_ms()))
+        format!("{what}, at {}", utc_time::format(time_ms_of(record)))
     }
 
     fn record_json(&self) -> Value {
@@ -481,7 +481,7 @@ impl<'a> PrintableEntry<'a> {
                 "addresses": link.addresses, "image_bytes_max": link.image_bytes_max,
             }),
         };
-        json!({ "time_ms": record.wall_ms(), "body": body })
+        json!({ "time_ms": time_ms_of(record), "body": body })
     }
 }
 
@@ -499,4 +499,13 @@ fn list<T>(items: &[T], text: impl Fn(&T) -> String) -> String {
 
 fn acknowledged(inbox: InboxId, upto: InboxSeq) -> String {
     format!("{inbox} upto {upto}")
+}
+
+/// When a record was written. Its own time is right to within a second, and that of an election exactly, as
+/// `helio cluster elections` shows it.
+pub(super) fn time_ms_of(record: &Record) -> u64 {
+    match record.body {
+        RecordBody::Timeline { election: Some(election), .. } => election.time_ms,
+        _ => record.wall_ms(),
+    }
 }

@@ -16,7 +16,7 @@ use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{ImageId, InboxId};
 use proto::record::{Ready, Record, RecordBody};
 
-use super::entry::{PrintableEntry, RecordKind};
+use super::entry::{PrintableEntry, RecordKind, time_ms_of};
 use crate::terminal::exit::{Cause, Failure};
 
 /// Which entries of a log are shown.
@@ -187,7 +187,7 @@ impl EntryFilter {
     }
 
     fn matches_content(&self, entry: &PrintableEntry<'_>) -> bool {
-        let time_ms = entry.known().map(|record| record.wall_ms());
+        let time_ms = entry.known().map(time_ms_of);
         let image = match entry.known().map(|record| &record.body) {
             Some(RecordBody::Ready(ready)) => Some(ready.image),
             Some(RecordBody::Refused { image, .. }) => Some(*image),

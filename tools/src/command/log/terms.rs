@@ -7,7 +7,7 @@ use proto::ids::{LogIndex, Term};
 use proto::record::RecordBody;
 use serde_json::{Value, json};
 
-use super::entry::PrintableEntry;
+use super::entry::{PrintableEntry, time_ms_of};
 use crate::output::elections::{json_of, text_of_cause};
 use crate::terminal::table::Table;
 
@@ -46,7 +46,7 @@ impl TermStarts {
         }
         let Some(start) = self.starts.last_mut().filter(|start| start.term == header.term) else { return };
         if let Some(record) = entry.known() {
-            start.time_ms.get_or_insert(record.wall_ms());
+            start.time_ms.get_or_insert(time_ms_of(record));
         }
         if let Some(RecordBody::Timeline { election, .. }) = body {
             start.election = *election;
