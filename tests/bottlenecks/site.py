@@ -22,6 +22,10 @@ def run(words):
     subprocess.run(words.split(), check=True)
 
 
+def shaper(rate):
+    return f"root tbf rate {rate} burst 32k latency 50ms"
+
+
 class NamespacedCluster(Cluster):
     def start_node(self, number, *flags):
         command = ["nsenter", f"--net=/run/netns/node-{number}", self.helio, "node", *self.shape.flags(number, self.hosts)]
@@ -62,9 +66,11 @@ class Site(AbstractContextManager):
         self.cluster.__exit__(*raised)
 
     def limit_port(self, number, rate):
-        shaper = f"root tbf rate {rate} burst 32k latency 50ms"
-        run(f"tc qdisc add dev port-{number} {shaper}")
-        run(f"tc -n node-{number} qdisc add dev own {shaper}")
+        run(f"tc qdisc add dev port-{number} {shaper(rate)}")
+        run(f"tc -n node-{number} qdisc add dev own {shaper(rate)}")
+
+    def limit_uplink_of_clients(self, rate):
+        run(f"tc qdisc add dev switch {shaper(rate)}")
 
     def limit_drive(self, number, bytes_per_second):
         cgroup = self.cgroup("blkio")

@@ -79,6 +79,12 @@ def test_full_ports_are_named_and_the_cluster_is_healthy(site):
     equal(verdict, "healthy")
 
 
+def test_uplink_of_a_sender_is_not_taken_for_a_port(site):
+    site.limit_uplink_of_clients("8mbit")
+    with site.load(ONE_INBOX):
+        assert "from a sender" in expect(site, "network")["reason"]
+
+
 def test_one_drive_is_named(site):
     use_all_nodes(site)
     site.limit_drive(2, DRIVE_BYTES_PER_SECOND)

@@ -289,7 +289,7 @@ impl ClusterLoad<'_> {
         })
     }
 
-    /// The paths that are busy for this share of the time. Those between nodes come first.
+    /// The paths that are busy for this share of the time. Those between nodes come first, then those of senders.
     fn paths(&self, share_min: f64) -> Vec<FullPath> {
         let mut paths = Vec::new();
         for &(node, load) in &self.nodes {
@@ -300,6 +300,8 @@ impl ClusterLoad<'_> {
             if load.share(load.from_sender_us) >= share_min {
                 paths.push(FullPath { from: None, to: Some(node) });
             }
+        }
+        for &(node, load) in &self.nodes {
             if load.share(load.to_receiver_us) >= share_min {
                 paths.push(FullPath { from: Some(node), to: None });
             }
@@ -311,8 +313,13 @@ impl ClusterLoad<'_> {
     /// packets pass first shows no such delay, but several paths through it are full.
     fn network(&self, paths: &[FullPath]) -> Option<Bottleneck> {
         let &FullPath { from, to } = paths.first()?;
+        // A node passes on what it gets, so a port that senders fill has a full path to or from a node, too. Without
+        // one, it is the sender's uplink, whose queue also holds the acknowledgements of a receiver beside it.
+        if from.is_none() {
+            return Some(Bottleneck::Network { from, to });
+        }
         let mut nodes = Vec::new();
-        for path in paths {
+        for path in paths.iter().filter(|path| path.from.is_some()) {
             let ends =
                 Vec::from_iter(path.from.into_iter().chain(path.to).map(|node| (node, self.port_delay_us(node))));
             let longest = ends.iter().map(|(_, delay)| *delay).max().unwrap_or(0);

@@ -150,6 +150,12 @@ fn port_without_a_common_queue_is_found_by_its_paths() {
 #[test]
 fn thin_line_of_a_client_is_not_blamed_on_its_node() {
     check(|nodes| nodes[1].from_sender_us = SECOND, "network n2: from a sender to n2; check that sender's uplink");
+    let beside_a_busy_node = |nodes: &mut [LoadCounters; 3]| {
+        nodes[1].from_sender_us = SECOND;
+        nodes[1].to_receiver_us = SECOND;
+        delay_port(nodes, 2);
+    };
+    check(beside_a_busy_node, "network n2: from a sender to n2");
     check(|nodes| nodes[1].to_receiver_us = SECOND, "network n2: from n2 to a receiver");
 }
 
@@ -207,7 +213,7 @@ fn senders_that_wait_for_a_drive_or_port_that_is_often_full_are_not_blamed() {
     let path = |is_delayed| {
         move |nodes: &mut [LoadCounters; 3]| {
             nodes[1].prompt_arrivals = 100;
-            nodes[1].from_sender_us = SECOND * 7 / 10;
+            nodes[2].peer(NodeId(2)).unwrap().receiving_us = SECOND * 7 / 10;
             if is_delayed {
                 delay_port(nodes, 2);
             }
