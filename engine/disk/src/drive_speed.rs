@@ -7,6 +7,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -30,18 +31,20 @@ const IDLE_PAUSE: Duration = Duration::from_millis(2);
 #[derive(Debug)]
 pub struct TestFile {
     file: File,
+    waiter: Weak<()>,
 }
 
 impl TestFile {
-    /// Takes `SELF_TEST_FILE_BYTES` on the filesystem of `drive`, until it is dropped.
-    pub fn new(drive: &Path) -> io::Result<TestFile> {
+    /// Takes `SELF_TEST_FILE_BYTES` on the filesystem of `drive`, until it is dropped. A measurement ends early when
+    /// `waiter` is gone.
+    pub fn new(drive: &Path, waiter: Weak<()>) -> io::Result<TestFile> {
         let path = drive.join(FILE_NAME);
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600).custom_flags(libc::O_DIRECT | libc::O_NOFOLLOW);
         let file = options.open(&path)?;
         fs::remove_file(&path)?;
         allocate(&file, SELF_TEST_FILE_BYTES)?;
-        Ok(TestFile { file })
+        Ok(TestFile { file, waiter })
     }
 
     /// Times lone writes of one block. As in the log, these blocks were written before.
@@ -54,7 +57,7 @@ impl TestFile {
             let began = Instant::now();
             write_durable(&self.file, &chunk.bytes()[offset..][..BLOCK_BYTES], offset as u64)?;
             samples.push(began.elapsed());
-            if began >= end {
+            if began >= end || self.waiter.strong_count() == 0 {
                 break;
             }
         }
@@ -68,7 +71,7 @@ impl TestFile {
         let written = AtomicU64::new(0);
         let began = Instant::now();
         let write = |writer: usize| -> io::Result<()> {
-            while began.elapsed() < duration {
+            while began.elapsed() < duration && self.waiter.strong_count() > 0 {
                 if writer >= depth.load(Ordering::Relaxed) {
                     thread::sleep(IDLE_PAUSE);
                     continue;
@@ -113,10 +116,19 @@ mod tests {
     #[test]
     fn file_has_no_name_and_does_not_grow() {
         let dir = test_dir();
-        let test = TestFile::new(dir.path()).unwrap();
+        let waiting = std::sync::Arc::new(());
+        let test = TestFile::new(dir.path(), std::sync::Arc::downgrade(&waiting)).unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
         assert!(test.latency(Duration::from_millis(10)).unwrap().percentile(50.0) > Duration::ZERO);
         assert!(test.bandwidth(Duration::from_millis(300)).unwrap() > 0);
         assert_eq!(test.file.metadata().unwrap().len(), SELF_TEST_FILE_BYTES);
+    }
+
+    #[test]
+    fn measurement_ends_with_its_waiter() {
+        let dir = test_dir();
+        let test = TestFile::new(dir.path(), Weak::new()).unwrap();
+        assert_eq!(test.latency(Duration::from_secs(3600)).unwrap().ascending().len(), 1);
+        assert_eq!(test.bandwidth(Duration::from_secs(3600)).unwrap(), 0);
     }
 }

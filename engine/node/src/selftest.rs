@@ -1,6 +1,7 @@
 //! Runs one part of an administrator's self-test on this core, and replies with what it measured.
 //!
-//! A core runs one part at a time, for at most `SELF_TEST_MS_MAX`. None reads or changes an image.
+//! A core runs one part at a time, for at most `SELF_TEST_MS_MAX`, and only while its client is connected. None
+//! reads or changes an image.
 
 mod cpu;
 mod drives;
@@ -8,6 +9,8 @@ mod path;
 
 use std::rc::Rc;
 use std::time::Duration;
+
+use futures_lite::future::or;
 
 use logic::io::events::{Caller, ConnId};
 use logic::io::replies::Rejection;
@@ -36,9 +39,15 @@ pub(crate) fn begin(core: &Rc<Core>, order: Order) {
     }
     let own = core.clone();
     core.spawn_background("self-test", async move {
-        let measured = measure(&own, order).await;
+        let abandoned = async {
+            own.ticked.until_true(|| !own.replies.is_open(order.conn)).await;
+            None
+        };
+        let measured = or(async { Some(measure(&own, order).await) }, abandoned).await;
         own.self_tests.is_running.set(false);
-        reply(&own, order, measured);
+        if let Some(measured) = measured {
+            reply(&own, order, measured);
+        }
     });
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster::wait::until;
-use cluster::{Cluster, Ledger};
+use cluster::{Cluster, Ledger, NodeProcess};
 use heliograph::{ClientError, Routing, report_of, self_test};
 use proto::ids::{ClusterId, CoreId, NodeId};
 use proto::load::LoadCounters;
@@ -11,7 +11,9 @@ use proto::refusal::Refusal;
 use proto::selftest::SelfTestPart;
 use serde_json::Value;
 
-use crate::setup::{TIMEOUT, helio_words, receive_and_check, register, send_many, three_nodes, wait_enabled};
+use crate::setup::{
+    HELIO, TIMEOUT, helio_words, one_node, receive_and_check, register, send_many, three_nodes, wait_enabled,
+};
 
 fn totals(cluster: &Cluster) -> Vec<LoadCounters> {
     let key = cluster.administrator();
@@ -47,6 +49,28 @@ fn nodes_count_what_images_cost_them() {
         assert!(status["nodes"][0]["load"]["cores_busy"][0].is_f64(), "{status}");
         status["health"]["bottleneck"].is_null()
     });
+}
+
+#[test]
+fn second_self_test_is_refused_until_the_first_is_interrupted() {
+    let mut cluster = one_node();
+    wait_enabled(&mut cluster, 1);
+    let nodes = cluster.client_addresses().join(",");
+    let mut long = cluster::command_at(HELIO, &nodes);
+    long.args(["cluster", "self-test", "--seconds", "10"]);
+    let first = NodeProcess::spawn(&mut long).unwrap();
+    let has_test = || {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", cluster.process_id(1).unwrap())).unwrap();
+        threads
+            .flatten()
+            .any(|thread| std::fs::read(thread.path().join("comm")).is_ok_and(|name| name == b"self-test\n"))
+    };
+    until("the first test runs", has_test);
+    let second = helio_words(&nodes, "cluster self-test --seconds 0.1");
+    assert!(second.code != 0 && second.stdout.is_empty() && second.stderr.contains("another self-test"), "{second:?}");
+    drop(first);
+    until("the node has ended the first test", || !has_test());
+    helio_words(&nodes, "cluster self-test --seconds 0.1").ok();
 }
 
 #[test]

@@ -99,6 +99,10 @@ impl ClientReplies {
         }
     }
 
+    pub(crate) fn is_open(&self, conn: ConnId) -> bool {
+        self.open.borrow().contains_key(&conn)
+    }
+
     pub(crate) fn count(&self) -> usize {
         self.open.borrow().len()
     }

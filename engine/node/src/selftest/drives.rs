@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Duration;
 
@@ -28,11 +29,14 @@ pub(super) async fn measure(core: &Core, duration: Duration) -> Result<Vec<Drive
     let drives = Vec::from_iter(core.dir.drives().filter(|(drive, _)| !core.writes.is_retired(*drive)));
     // All drives may lie on one filesystem, and images must not be refused meanwhile.
     let needed = core.self_tests.reserve_bytes + (drives.len() as u64 + 1) * SELF_TEST_FILE_BYTES;
+    // The threads end when this future is dropped.
+    let waiting = Arc::new(());
     let mut threads = Vec::new();
     for &(drive, path) in &drives {
         let takes_images = drive != DriveId(0) || !core.self_tests.drives_only;
         let own = path.to_owned();
-        let test = move || measure_one(&own, needed, takes_images, duration);
+        let waiter = Arc::downgrade(&waiting);
+        let test = move || measure_one(&own, needed, takes_images, duration, waiter);
         threads.push(thread::Builder::new().name("self-test".to_owned()).spawn(test));
     }
     core.ticked.until_true(|| threads.iter().flatten().all(thread::JoinHandle::is_finished)).await;
@@ -45,11 +49,17 @@ pub(super) async fn measure(core: &Core, duration: Duration) -> Result<Vec<Drive
 }
 
 /// Blocking.
-fn measure_one(drive: &Path, needed: u64, takes_images: bool, duration: Duration) -> io::Result<DriveSpeed> {
+fn measure_one(
+    drive: &Path,
+    needed: u64,
+    takes_images: bool,
+    duration: Duration,
+    waiter: Weak<()>,
+) -> io::Result<DriveSpeed> {
     if free_bytes(drive)? < needed {
         return Err(io::ErrorKind::StorageFull.into());
     }
-    let file = TestFile::new(drive)?;
+    let file = TestFile::new(drive, waiter)?;
     let latency = file.latency(duration.mul_f64(LATENCY_SHARE))?;
     Ok(DriveSpeed {
         path: drive.display().to_string(),

@@ -49,7 +49,7 @@ pub(super) async fn measure(
     }
     let connection = core.peers.connect(peer, SETUP_TIMEOUT).await;
     let connection =
-        connection.ok_or_else(|| failed("its port for peers cannot be reached; check its advertise_peer"))?;
+        connection.ok_or_else(|| failed("it cannot be reached at its port for peers; see `helio status`"))?;
     connection.raw().reset_on_close();
     let mut test = PathTest::new(connection);
     let hello = ClientRequest::Hello {

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
-use heliograph::{Options, self_test};
+use heliograph::{ClientError, Options, self_test};
 use proto::ids::{CoreId, NodeId};
+use proto::refusal::Refusal;
 use proto::ring::first_serving_core;
 use proto::selftest::{PathSpeed, SelfTestPart, Speeds};
 
@@ -60,24 +61,25 @@ impl SelfTest {
         self.duration * (1 + 2 * rounds) + self.duration / CORE_TIME_DIVISOR * cores.div_ceil(CALLS_MAX) as u32
     }
 
-    /// Measures everything. What fails is noted, and the rest goes on.
-    pub fn run(&self) -> Measurements {
+    /// Measures everything. What fails is noted, and the rest goes on. Only another test at the same time ends it,
+    /// since each would spoil the other's figures.
+    pub fn run(&self) -> Result<Measurements, ClientError> {
         let mut found = Measurements::default();
         let drives = Vec::from_iter(self.targets.iter().map(|target| (target, CoreId(0), SelfTestPart::Drives)));
-        self.call_all(&drives, self.duration, &mut found);
+        self.call_all(&drives, self.duration, &mut found)?;
         let cores = self
             .targets
             .iter()
             .flat_map(|target| (0..target.cores).map(move |core| (target, CoreId(core), SelfTestPart::Core)));
-        self.call_all(&Vec::from_iter(cores), self.duration / CORE_TIME_DIVISOR, &mut found);
+        self.call_all(&Vec::from_iter(cores), self.duration / CORE_TIME_DIVISOR, &mut found)?;
         for round in rounds(self.targets.len()) {
             // One direction at a time, so that no confirmation waits in a queue.
             let forth = round.iter().flat_map(|&(one, other)| self.path_calls(one, other));
-            self.call_all(&Vec::from_iter(forth), self.duration, &mut found);
+            self.call_all(&Vec::from_iter(forth), self.duration, &mut found)?;
             let back = round.iter().flat_map(|&(one, other)| self.path_calls(other, one));
-            self.call_all(&Vec::from_iter(back), self.duration, &mut found);
+            self.call_all(&Vec::from_iter(back), self.duration, &mut found)?;
         }
-        found
+        Ok(found)
     }
 
     fn path_calls(&self, from: usize, to: usize) -> impl Iterator<Item = Call<'_>> {
@@ -87,7 +89,7 @@ impl SelfTest {
         cores.take(PATH_CORES_MAX).map(move |core| (target, CoreId(core), part))
     }
 
-    fn call_all(&self, calls: &[Call<'_>], duration: Duration, found: &mut Measurements) {
+    fn call_all(&self, calls: &[Call<'_>], duration: Duration, found: &mut Measurements) -> Result<(), ClientError> {
         for together in calls.chunks(CALLS_MAX) {
             let call =
                 |&(target, core, part): &Call<'_>| self_test(&target.address, core, &self.options, part, duration);
@@ -98,10 +100,14 @@ impl SelfTest {
             for (&(target, _, part), result) in together.iter().zip(results) {
                 match result {
                     Ok(speeds) => found.add(target.node, part, speeds),
+                    Err(error @ ClientError::Refused { refusal: Refusal::Busy, .. }) => return Err(error),
+                    // The kind of refusal would be taken for that of the node that was asked.
+                    Err(ClientError::Refused { text, .. }) => found.add_failure(target.node, one_line(text)),
                     Err(error) => found.add_failure(target.node, one_line(error)),
                 }
             }
         }
+        Ok(())
     }
 }
 

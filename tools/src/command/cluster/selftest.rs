@@ -42,7 +42,7 @@ pub(super) fn run(arguments: &SelfTestArguments) -> Result<(), Failure> {
         ask(newest.clients, seconds)?;
     }
     note!("Testing {} for about {seconds} s.", counted(survey.nodes.len() as u64, "node"));
-    let mut found = test.run();
+    let mut found = test.run()?;
     let silent = survey.all().into_iter().filter(|node| !survey.nodes.contains_key(node));
     found.failures.extend(silent.map(|node| (node, "it does not answer; see `helio status`".to_owned())));
     let copies = newest.settings.copies.unwrap_or(1);
