@@ -96,7 +96,8 @@ def test_one_core_is_named(site):
     use_all_nodes(site)
     follower = min(set(NUMBERS) - {site.status()["leader"]})
     site.limit_cpu(site.thread_of(follower, 1), 0.02)
-    with site.load("--size=128K --senders=12 --receivers=60 --in-flight=4"):
+    # Without a rate, the senders at the other core would fill this machine.
+    with site.load("--size=128K --senders=12 --receivers=60 --in-flight=4 --rate=300"):
         assert f"core 1 of n{follower}" in expect(site, "core", [follower], is_healthy=False)["reason"]
 
 

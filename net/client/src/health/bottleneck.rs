@@ -15,6 +15,9 @@ use super::wording::{counted, node_list, rate_text, time_text};
 const PERIOD_US_MIN: u64 = 1_000_000;
 /// A core, drive or connection is full if it is busy for this share of the time.
 const FULL_SHARE: f64 = 0.8;
+/// Followers apply the same records, so their core 0 is often about as busy as the leader's. Another core is named
+/// before the leader's only if it is busier by this much.
+const LEADER_LEAD_PERCENT: u8 = 10;
 /// A drive or port is often full if it is busy for this share of the time.
 const OFTEN_SHARE: f64 = 0.5;
 /// A core that has idle time is still the limit if it waits for a CPU for this share of the time.
@@ -248,8 +251,7 @@ impl ClusterLoad<'_> {
         self.drive(OFTEN_SHARE).or_else(|| self.network(&self.paths(OFTEN_SHARE)).filter(is_port))
     }
 
-    /// The busiest core that `is_full`, by the shares of its time in which it is busy, and waits for a CPU. The leader's
-    /// comes first: followers apply the same records, so they are often as busy.
+    /// The busiest core that `is_full`, by the shares of its time in which it is busy, and waits for a CPU.
     fn core(&self, leader: NodeId, is_full: fn(f64, f64) -> bool) -> Option<Bottleneck> {
         let mut full = Vec::new();
         for &(node, load) in &self.nodes {
@@ -258,11 +260,12 @@ impl ClusterLoad<'_> {
                 let waiting = load.share(times.runnable_us);
                 if is_full(busy, waiting) {
                     let leads = node == leader && core == CoreId(0);
-                    full.push((leads, percent(busy), percent(waiting), node, core, load.cores.len()));
+                    let rank = percent(busy) + if leads { LEADER_LEAD_PERCENT } else { 0 };
+                    full.push((rank, leads, percent(busy), percent(waiting), node, core, load.cores.len()));
                 }
             }
         }
-        let (leads, busy_percent, waiting_percent, node, core, cores) = full.into_iter().max()?;
+        let (_, leads, busy_percent, waiting_percent, node, core, cores) = full.into_iter().max()?;
         Some(if leads {
             Bottleneck::Leader { node, cores, busy_percent, waiting_percent }
         } else {

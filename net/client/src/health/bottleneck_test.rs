@@ -99,6 +99,14 @@ fn full_core_is_named_before_what_it_slows_down() {
         fill_drive(&mut nodes[1]);
     };
     check(starved, "drive n2: /data");
+    let beside_the_leader = |leader_us| {
+        move |nodes: &mut [LoadCounters; 3]| {
+            nodes[0].cores[0].running_us = leader_us;
+            nodes[2].cores[0].running_us = SECOND;
+        }
+    };
+    check(beside_the_leader(SECOND * 95 / 100), "leader n1: 95 %");
+    check(beside_the_leader(SECOND * 82 / 100), "core n3: 100 %");
     check(|nodes| nodes[2].cores[0].running_us = SECOND, "core n3: more cores");
     check(|nodes| nodes[0].cores[0].running_us = SECOND, "leader n1: linked clusters");
     check(
