@@ -263,7 +263,7 @@ impl Build {
         let options = &self.interfaces.site.testbed.options;
         let status = incidents::newest_status(options).ok_or("the cluster has no leader now; try again")?;
         let leader = status.ring.member(status.leader).ok_or("the leader is no member")?;
-        let mut probes = ProbeClient::connect(&leader.client_address, options)?;
+        let mut probes = ProbeClient::connect(&leader.client_address, options, true)?;
         let mut commit = |pace| generator::run(&mut probes, pace, &[RECORD_BYTES], |_, _| {});
         let outcome = commit(plan.warm_up()).and_then(|_| commit(plan));
         for (reason, count) in &probes.refusals {

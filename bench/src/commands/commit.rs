@@ -208,15 +208,16 @@ fn steps(arguments: &CommitArguments, subject: &Subject) -> Result<Steps<CommitS
         period::wait_to_connect(start_at, pace.warm_up().duration);
         let before = status(&options)?;
         let address = address_for(arguments, &options, &before)?;
-        let mut probes = ProbeClient::connect(&address, &options)?;
+        let mut probes = ProbeClient::connect(&address, &options, arguments.via == Via::Leader)?;
+        let node = probes.node();
         let plan = PeriodPlan { pace, series: &[Series::Cluster], start_at };
-        let cluster = measure(&mut probes, subject, &plan, &sizes).map_err(failed(&address));
+        let cluster = measure(&mut probes, subject, &plan, &sizes).map_err(|error| probes.explain(error));
         for (reason, count) in &probes.refusals {
             incidents::on_refusals(*count, reason);
         }
         let cluster = cluster?;
         let elections = status(&options)?.term.0.saturating_sub(before.term.0);
-        let route = RequestPath { node: probes.node, leader: before.leader, elections };
+        let route = RequestPath { node, last_node: probes.node(), leader: before.leader, elections };
         let Some(baseline) = &mut baseline else { return Ok(CommitStep { route, cluster, baseline: None }) };
         progress::stage(format!("{pace}, baseline"));
         let plan = PeriodPlan { series: &[Series::Baseline], ..plan };

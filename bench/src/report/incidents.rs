@@ -74,17 +74,28 @@ pub fn observe(cluster: &Cluster, moment: ClusterEvent) {
     }
 }
 
-/// Watches the cluster of `--nodes`, at those of its members that answer. Returns options that name them.
+/// Watches the cluster of `--nodes`, at those of its members that answer. Returns options that name them. The others
+/// count as failures, since the result is then not that of a whole cluster.
 pub fn watch_running(options: &Options) -> Options {
     let given = WatchedCluster::new(options.clone());
-    let members = given.statuses.values().take(1).flat_map(|status| status.ring.members());
+    let members = Vec::from_iter(given.statuses.values().take(1).flat_map(|status| status.ring.members()));
     let mut watched = WatchedCluster::new(Options {
-        nodes: members.map(|member| member.client_address.clone()).collect(),
+        nodes: members.iter().map(|member| member.client_address.clone()).collect(),
         ..options.clone()
     });
     watched.options.nodes = watched.statuses.keys().cloned().collect();
+    let mut run = run();
+    for member in members {
+        // Behind a load balancer, no member may answer at its own address.
+        let is_silent = !watched.statuses.is_empty() && !watched.statuses.contains_key(&member.client_address);
+        if !member.up || is_silent {
+            let state = if member.up { "did not answer" } else { "was down" };
+            let reason = format!("{} {state} before the run began; `helio status` says why", member.node);
+            run.incidents.push(Incident { kind: IncidentKind::Failures, count: 1, reason, stage: None });
+        }
+    }
     let watched = if watched.statuses.is_empty() { given } else { watched };
-    run().clusters.entry(None).or_insert(watched).options.clone()
+    run.clusters.entry(None).or_insert(watched).options.clone()
 }
 
 /// Declares that this benchmark pauses or slows its nodes on purpose.

@@ -9,6 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::BENCH;
+use crate::runs::{bench, json_of};
 use cluster::timeout::LONG_TIMEOUT;
 
 #[test]
@@ -61,5 +62,37 @@ fn no_signal_leaves_a_file_or_a_process() {
         kill_process(Pid::from_raw(bench.id() as i32).unwrap(), signal).unwrap();
         assert_eq!(bench.wait(LONG_TIMEOUT).unwrap().unwrap().signal(), Some(signal.as_raw()));
         assert_eq!((fs::read_dir(dir.path()).unwrap().count(), processes()), (0, 0));
+    }
+}
+
+#[test]
+fn commits_follow_the_successor_of_a_lost_node_and_the_next_run_names_that() {
+    for (via, is_frozen) in [("leader", false), ("leader", true), ("any", true)] {
+        let mut cluster = Cluster::start(Setup::new(BENCH)).unwrap();
+        let leader = cluster.wait_leader(LONG_TIMEOUT).unwrap().0;
+        let first = if via == "leader" { leader } else { leader % 3 + 1 };
+        let other = first % 3 + 1;
+        let before = cluster.status(other).unwrap();
+        let flags = format!("--json --nodes {},{}", cluster.address(first).client, cluster.address(other).client);
+        let out = cluster.folder().join("out");
+        let mut command = bench(cluster.folder(), &format!("commit --rate 30 --seconds 3 --via {via} {flags}"));
+        let mut running = NodeProcess::spawn(command.stdout(File::create(&out).unwrap())).unwrap();
+        until("it measures", || cluster.status(other).is_ok_and(|now| now.applied.0 > before.applied.0 + 30));
+        if is_frozen {
+            cluster.process(first).pause().unwrap();
+            let applied = cluster.status(other).unwrap().applied.0;
+            until("commits go on", || cluster.status(other).is_ok_and(|now| now.applied.0 > applied + 20));
+        }
+        cluster.kill(first).unwrap();
+        assert!(running.wait(LONG_TIMEOUT).unwrap().unwrap().success());
+        let result: Value = fs::read_to_string(out).unwrap().parse().unwrap();
+        let step = &result["steps"][0];
+        assert!(step["node"] == first && step["last_node"] != first, "{result:#}");
+        assert_eq!(step["latency"]["count"].as_u64().unwrap() + step["unsent"].as_u64().unwrap(), 90);
+
+        let words = format!("images --size 1K --in-flight 1 --seconds 0.1 {flags}");
+        let next = json_of(&mut bench(cluster.folder(), &words));
+        let reason = next["incidents"]["failures"][0]["reason"].as_str().unwrap();
+        assert!(reason.starts_with(&format!("n{first} ")) && reason.contains("before the run"), "{reason}");
     }
 }

@@ -61,6 +61,8 @@ pub struct CommitStep {
 pub struct RequestPath {
     /// The node that received the requests.
     pub node: NodeId,
+    /// The one that received them in the end: another, if that was lost.
+    pub last_node: NodeId,
     /// The leader when the step began.
     pub leader: NodeId,
     pub elections: u64,
@@ -112,6 +114,7 @@ impl CommitReport {
             let mut object = step.cluster.json();
             object["baseline"] = step.baseline.as_ref().map(CommitMeasurement::json).into();
             object["node"] = step.route.node.0.into();
+            object["last_node"] = step.route.last_node.0.into();
             object["leader"] = step.route.leader.0.into();
             object["elections"] = step.route.elections.into();
             object
@@ -166,7 +169,8 @@ impl CommitReport {
     /// The path of all steps, if they had the same one.
     fn common_route(&self) -> Option<RequestPath> {
         let first = self.steps.first()?.route;
-        let is_common = first.elections == 0 && self.steps.iter().all(|step| step.route == first);
+        let is_common =
+            first.elections == 0 && first.last_node == first.node && self.steps.iter().all(|step| step.route == first);
         is_common.then_some(first)
     }
 
@@ -216,6 +220,10 @@ impl CommitReport {
                 let election = " until an election: these figures mix the time before and after it";
                 let then = if route.elections > 0 { election } else { "" };
                 remarks.push(format!("{pace}: sent to {}, and {} led{then}", route.node, route.leader));
+            }
+            if route.last_node != route.node {
+                let RequestPath { node, last_node, .. } = route;
+                remarks.push(format!("{pace}: {node} was lost, and {last_node} took over: latencies include the gap"));
             }
             if let Some(text) = &cluster.outcome.last_refusal {
                 remarks.push(format!("{pace}: latencies include the retries of REFUSED requests: {text}"));
