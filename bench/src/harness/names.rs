@@ -5,15 +5,15 @@
 //! An inbox stays if somebody else has sent it an image, which removing it would delete.
 
 // A key with `--no-manage`, or with only single names, cannot make temporary inboxes. Its run is refused if the cluster
-// has a default history. `--rules` needs an administrator's key. The names stay if the cluster does not answer within
-// `TIMEOUT` at the end.
+// has a default history, and with S3. `--rules` needs an administrator's key. The names stay if the cluster does not
+// answer within `TIMEOUT` at the end.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{io, thread};
 
-use heliograph::{Client, ClientError, Options, Query, Retention, RouteRule, Rules};
+use heliograph::{Client, ClientError, FoundImage, Options, Query, Retention, RouteRule, Rules};
 use proto::ids::{InboxId, InboxSeq};
 use proto::inboxes::InboxStatus;
 use proto::refusal::Refusal;
@@ -21,6 +21,7 @@ use proto::refusal::Refusal;
 use crate::failure::{BenchError, failed};
 use crate::report::output::note;
 use crate::supervisor;
+use crate::traffic::gateway_access::Protocol;
 
 /// The timeout of each request. It outlasts an election, and bounds the wait after Ctrl-C if the cluster is down.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -83,8 +84,8 @@ impl RunNames {
     }
 
     /// Temporary names for an existing cluster. A key that may not manage new names gets the fixed ones, if no history
-    /// is at stake.
-    pub fn temporary(options: &Options, has_history: bool) -> Result<RunNames, BenchError> {
+    /// is at stake, and they need not be pools: `bench-0` would stay one, which the other protocols cannot use.
+    pub fn temporary(options: &Options, has_history: bool, protocol: Protocol) -> Result<RunNames, BenchError> {
         let mut names = RunNames::fixed(options)?;
         let prefix = format!("bench-{}", run_mark());
         let may_manage = may_manage(&mut lock(&names.made).client, &prefix).map_err(failed("--nodes"))?;
@@ -93,6 +94,12 @@ impl RunNames {
             note(&format!("using temporary names that begin with {prefix}"));
             names.prefix = prefix;
             names.is_temporary = true;
+        } else if protocol == Protocol::S3 {
+            return Err(BenchError::Check(
+                "this key may not manage names such as bench-*, so the pools that S3 needs would stay for good. Make \
+                one with: helio keys client bench --send-as 'bench*' --receive 'bench-*' --s3"
+                    .to_owned(),
+            ));
         } else if has_history {
             return Err(BenchError::Check(
                 "this key may not manage names such as bench-*, so the images would evict the cluster's \
@@ -205,7 +212,11 @@ impl CreatedNames {
 fn remove_inbox(client: &mut Client, name: &str, prefix: &str) -> Result<bool, ClientError> {
     for _ in 0..REMOVALS_MAX {
         let Some(inbox) = find(client, name)? else { return Ok(true) };
-        if inbox.images > 0 {
+        if inbox.pool.is_some() {
+            if !discard_own(client, &inbox, prefix)? {
+                return Ok(false);
+            }
+        } else if inbox.images > 0 {
             let Some(upto) = own_upto(client, name, prefix)? else { return Ok(false) };
             client.drop_images(&inbox, upto, |_| {})?;
         }
@@ -224,8 +235,7 @@ fn own_upto(client: &mut Client, name: &str, prefix: &str) -> Result<Option<Inbo
     while let Some(query) = rest {
         let page = client.find(&query)?;
         for image in &page.images {
-            // Sealing hides an image's name, and S3 takes the sender's name from its credentials.
-            if !image.sender.starts_with(prefix) && !image.description.name().contains(run_mark()) {
+            if !is_own(image, prefix) {
                 return Ok(None);
             }
             let places = image.receivers.iter().filter(|at| at.name == name).map(|at| at.place);
@@ -234,6 +244,28 @@ fn own_upto(client: &mut Client, name: &str, prefix: &str) -> Result<Option<Inbo
         rest = query.after(&page);
     }
     Ok(Some(upto))
+}
+
+/// Deletes this run's images from a pool, each by its place. Returns whether the pool had no others. Leased ones stay
+/// until their workers have finished them or given them back.
+fn discard_own(client: &mut Client, pool: &InboxStatus, prefix: &str) -> Result<bool, ClientError> {
+    let mut are_all_own = true;
+    let mut rest = Some(Query::of(&pool.name));
+    while let Some(query) = rest {
+        let page = client.find(&query)?;
+        let places = Vec::from_iter(page.images.iter().filter(|image| is_own(image, prefix)).map(FoundImage::place));
+        are_all_own &= places.len() == page.images.len();
+        if !places.is_empty() {
+            client.discard(pool, &places)?;
+        }
+        rest = query.after(&page);
+    }
+    Ok(are_all_own)
+}
+
+fn is_own(image: &FoundImage, prefix: &str) -> bool {
+    // Sealing hides an image's name. S3 takes the sender's name from its credentials, and gives only a path.
+    image.sender.starts_with(prefix) || image.description.shown().contains(run_mark())
 }
 
 /// Removes the names when a signal arrives, and then ends the process by that signal. Further signals are ignored,

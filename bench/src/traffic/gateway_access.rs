@@ -1,5 +1,6 @@
 //! Sends and receives the images of a stream through HTTP or S3.
 
+use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::Path;
 use std::sync::Arc;
@@ -105,7 +106,33 @@ impl GatewayAccess {
             connection.request("GET /livez", b"")?;
             Ok(connection)
         });
-        ready.map_err(failed(&format!("the endpoint {address}")))
+        ready.map_err(|error| {
+            let why = if is_hang_up(&error) { "it closed the connection".to_owned() } else { error.to_string() };
+            let scheme = if has_tls { "https" } else { "http" };
+            let port = self.right_port();
+            format!("the endpoint {address}: {why}. Check that it serves {scheme}, and is {port}, not the client port")
+                .into()
+        })
+    }
+
+    fn right_port(&self) -> &'static str {
+        match self.api {
+            GatewayApi::Http { .. } => "the port that the nodes open with --http",
+            GatewayApi::S3(_) => "the port that the nodes open with --s3",
+        }
+    }
+
+    /// Names the likely cause of a refusal in the other API's format. Only S3 answers in XML.
+    fn explain(&self, address: SocketAddr, error: BenchError) -> BenchError {
+        let BenchError::Http { status_line, body, .. } = &error else { return error };
+        let is_refusal = status_line.split(' ').nth(1).is_some_and(|code| code.starts_with('4')) && !body.is_empty();
+        let other = match self.api {
+            GatewayApi::Http { .. } if is_refusal && body.starts_with("<?xml") => "S3",
+            GatewayApi::S3(_) if is_refusal && !body.starts_with('<') => "HTTP",
+            _ => return error,
+        };
+        let port = self.right_port();
+        format!("{address} answers {status_line}, and seems to be the port for {other}: give --endpoints {port}").into()
     }
 
     /// Returns when the image is accepted. With S3, the credentials name the sender instead of `from`.
@@ -117,7 +144,7 @@ impl GatewayAccess {
         name: &str,
         body: &[u8],
     ) -> Result<(), BenchError> {
-        match &self.api {
+        let sent = match &self.api {
             GatewayApi::Http { .. } => {
                 connection.request(&format!("POST /v1/images?from={from}&to={to}&name={name}"), body).map(drop)
             }
@@ -125,7 +152,8 @@ impl GatewayAccess {
                 let path = &format!("/{to}/{name}");
                 signer.request(connection, &S3Request { method: "PUT", path, body, ..S3Request::default() })
             }
-        }
+        };
+        sent.map_err(|error| self.explain(connection.address(), error))
     }
 
     /// Takes one page of an inbox, and returns how many images that had. `on_image` gets each one's name, its bytes,
@@ -136,13 +164,25 @@ impl GatewayAccess {
         inbox: &str,
         on_image: impl Fn(&str, &[u8], Duration) -> Result<(), BenchError> + Sync,
     ) -> Result<usize, BenchError> {
-        match &self.api {
+        let taken = match &self.api {
             GatewayApi::Http { .. } => http_inbox::take_page(connections, inbox, |image, bytes, took| {
                 on_image(image["name"].as_str().unwrap_or_default(), bytes, took)
             }),
             GatewayApi::S3(signer) => {
                 signer.take_page(connections, inbox, |key, answer, took| on_image(key, answer.body(), took))
             }
-        }
+        };
+        taken.map_err(|error| self.explain(connections[0].address(), error))
+    }
+}
+
+/// Whether the other end has closed the connection instead of answering, as a port of another protocol does.
+fn is_hang_up(error: &BenchError) -> bool {
+    match error {
+        BenchError::Http { status_line, .. } => !status_line.starts_with("HTTP/"),
+        BenchError::Step { cause, .. } => cause.downcast_ref::<io::Error>().is_some_and(|error| {
+            matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe)
+        }),
+        _ => false,
     }
 }

@@ -6,8 +6,10 @@ use std::process::Command;
 
 use cluster::address::{free_ports, own_address};
 use cluster::timeout::TIMEOUT;
-use cluster::{Cluster, Setup};
+use cluster::wait::until;
+use cluster::{Cluster, NodeProcess, Setup};
 use gateway::S3Secret;
+use heliograph::{Client, Image, Query, Routing, Sender};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -126,4 +128,53 @@ fn search_reports_the_highest_rate_that_kept_the_bound() {
     let lowest = result["steps"].as_array().unwrap().iter().filter_map(|step| step["rate"].as_u64()).min();
     assert!(result["search"]["rate"].is_null() && result["search"]["failed_rate"].as_u64() == lowest, "{result}");
     check_failure(&mut running.bench("commit --via any"), 1, "needs a follower");
+}
+
+#[test]
+fn interrupted_run_empties_its_pool_of_its_own_images_only() {
+    let running = Running::start();
+    let options = running.cluster.options(Routing::Home, TIMEOUT);
+    let mut client = Client::new(options.clone()).unwrap();
+    let words = format!("images --size 1K --protocol s3 --endpoints https://{}", running.s3);
+    // A backlog comes through the native protocol, and other images through S3.
+    for (mode, waiting, is_shared) in
+        [("--seconds 1h --in-flight 8", 1, false), ("--mode receive", 300, false), ("--mode receive", 5, true)]
+    {
+        let mut process = NodeProcess::spawn(&mut running.bench(&format!("{words} {mode}"))).unwrap();
+        let mut pools = Vec::new();
+        until("images wait", || {
+            pools = client.inboxes("bench-", "").unwrap().inboxes;
+            pools.iter().any(|pool| pool.images >= waiting)
+        });
+        if is_shared {
+            let sender = Sender::connect(options.clone(), "camera").unwrap();
+            sender.send(Image::from_bytes(vec![1], "cat.png").to([&pools[0].name])).unwrap();
+        }
+        process.interrupt().unwrap();
+        process.wait(TIMEOUT).unwrap().unwrap();
+        let left = client.find_first(&Query::of(&pools[0].name), 10_000).ok();
+        let cameras = left.map(|left| left.iter().filter(|image| image.sender == "camera").count());
+        assert_eq!(cameras, is_shared.then_some(1));
+    }
+}
+
+#[test]
+fn wrong_port_or_key_is_named_and_leaves_no_name() {
+    let running = Running::start();
+    let client_port = running.cluster.client_addresses().remove(0);
+    for (protocol, address, text) in [
+        ("s3", running.http.to_string(), "the port for HTTP: give --endpoints the port that the nodes open with --s3"),
+        ("http", running.s3.to_string(), "the port for S3: give --endpoints the port that the nodes open with --http"),
+        ("http", client_port, "closed the connection. Check that it serves https"),
+    ] {
+        for mode in ["--size 1K", "--size 1K --mode receive --backlog 5"] {
+            let words = format!("images {mode} --protocol {protocol} --endpoints https://{address}");
+            check_failure(&mut running.bench(&words), 1, text);
+        }
+    }
+    let words = "keys client bench-limited --send-as bench* --receive bench-* --no-manage --s3 --out limited.pem";
+    cluster::run(running.helio(words).arg("--s3-secret=test-s3.secret")).ok();
+    let mut limited = running.bench(&format!("images --protocol s3 --endpoints https://{}", running.s3));
+    check_failure(limited.env("HELIO_KEY", "limited.pem"), 1, "pools that S3 needs would stay");
+    assert!(!cluster::run(running.helio("list")).ok().stdout.contains("bench-"));
 }
