@@ -103,11 +103,16 @@ impl Timeline {
             }));
             let now = self.began.elapsed();
             let length = now - start;
-            let parts = records.iter_mut().zip(ended).map(|(record, ended)| record.add(ended, start, length));
+            // The last interval ends with the run's threads, not with its load, so it has no true rate.
+            let whole = if is_last { None } else { Some(length) };
+            let parts = records.iter().zip(&ended).map(|(record, ended)| ended.text(record.series, whole));
             let line = Vec::from_iter(parts).join("; ");
-            // The few answers after the planned end would make a misleading rate.
+            // The few answers after the planned end are not worth a line.
             if start.is_zero() || length >= INTERVAL / 2 {
                 note(&format!("{:5.1} s: {line}", now.as_secs_f64()));
+            }
+            for (record, ended) in records.iter_mut().zip(ended) {
+                record.add(ended, start, length);
             }
             if is_last {
                 return records;
@@ -120,6 +125,21 @@ impl Timeline {
 impl OpenInterval {
     fn new() -> OpenInterval {
         OpenInterval { latencies: histogram(), bytes: 0, last_sample: Duration::ZERO }
+    }
+
+    /// Its part of a line: rates if it has a `length`, or else sums. Latencies have the unit of the command's table.
+    fn text(&self, series: Series, length: Option<Duration>) -> String {
+        let count = self.latencies.len();
+        let mb = self.bytes as f64 / 1e6;
+        let amount = match length.map(|length| length.as_secs_f64().max(1e-9)) {
+            Some(seconds) => format!("{:.0}/s, {:.1} MB/s", count as f64 / seconds, mb / seconds),
+            None => format!("the last {count}, {mb:.1} MB"),
+        };
+        let [p50, p99] = [50.0, 99.0].map(|percentile| match series {
+            Series::Cluster | Series::Baseline => format!("{} us", shown(measured_us(&self.latencies, percentile), 0)),
+            _ => format!("{} ms", shown_ms(&self.latencies, percentile)),
+        });
+        format!("{} {amount}, p50 {p50}, p99 {p99}", name_of(&series))
     }
 }
 
@@ -139,7 +159,8 @@ impl SeriesRecord {
     /// A row below `COLUMNS`, with latencies in milliseconds.
     pub fn cells(&self) -> Vec<String> {
         let mut cells = vec![name_of(&self.series), self.latencies.len().to_string()];
-        cells.extend([shown(Some(self.per_second()), 0), shown(Some(self.mb_per_second()), 1)]);
+        let decimals = if self.per_second() < 10.0 { 2 } else { 0 };
+        cells.extend([shown(Some(self.per_second()), decimals), shown(Some(self.mb_per_second()), 1)]);
         cells.extend(PERCENTILES.map(|(_, percentile)| shown_ms(&self.latencies, percentile)));
         cells
     }
@@ -154,8 +175,7 @@ impl SeriesRecord {
         object
     }
 
-    /// Adds an interval, and returns its part of the line.
-    fn add(&mut self, ended: OpenInterval, start: Duration, length: Duration) -> String {
+    fn add(&mut self, ended: OpenInterval, start: Duration, length: Duration) {
         let OpenInterval { latencies, bytes, last_sample } = ended;
         let mut compressed = Vec::new();
         V2DeflateSerializer::new().serialize(&latencies, &mut compressed).expect("a vector takes every write");
@@ -163,15 +183,6 @@ impl SeriesRecord {
         self.latencies += &latencies;
         self.bytes += bytes;
         self.lasted = self.lasted.max(last_sample);
-        let seconds = length.as_secs_f64().max(1e-9);
-        format!(
-            "{} {:.0}/s, {:.1} MB/s, p50 {} ms, p99 {} ms",
-            name_of(&self.series),
-            latencies.len() as f64 / seconds,
-            bytes as f64 / 1e6 / seconds,
-            shown_ms(&latencies, 50.0),
-            shown_ms(&latencies, 99.0)
-        )
     }
 }
 

@@ -208,3 +208,26 @@ fn key_that_cannot_manage_names_measures_only_where_nothing_is_lost() {
     assert_eq!(site.client.delete_waiting(&inbox, InboxSeq(2)).unwrap(), 1);
     site.run(BRIEF, 0, "and stay");
 }
+
+#[test]
+fn partial_second_has_sums_and_lines_have_the_unit_of_their_table() {
+    let site = InUse::start();
+    let output = site.command("images --rate 0.2 --in-flight 1").output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    // On a busy machine, the only image may fall into a whole second.
+    assert!(said.contains("accepted the last 1, ") || said.contains("accepted 1/s"), "{said}");
+    let table = site.run("commit --rate 20 --seconds 0.1", 0, " us, p99 ");
+    assert!(table.contains("latencies in microseconds"), "{table}");
+}
+
+#[test]
+fn pool_is_removed_while_its_workers_have_images() {
+    let mut site = InUse::start();
+    let mut process = NodeProcess::spawn(&mut site.command("images --pool --workers 2 --seconds 2")).unwrap();
+    cluster::wait::until("images are in the pool", || {
+        site.client.inboxes("", "").unwrap().inboxes.iter().any(|inbox| inbox.pool.is_some() && inbox.images > 0)
+    });
+    process.interrupt().unwrap();
+    assert_eq!(process.wait(TIMEOUT).unwrap().unwrap().signal(), Some(SIGINT));
+    site.check_unchanged();
+}
