@@ -283,14 +283,21 @@ fn command_line() -> clap::Command {
     })
 }
 
-/// Parses the command line. For a command with a fixed shape, the error names those that have a choice.
+/// Parses the command line. For a flag that a user may expect, the error says what to use instead.
 fn arguments() -> ArgMatches {
     command_line().try_get_matches().unwrap_or_else(|mut error| {
-        let is_shape = |flag: &ContextValue| ["--bare", "--as-deployed"].contains(&&*flag.to_string());
-        if error.kind() == ErrorKind::UnknownArgument && error.get(ContextKind::InvalidArg).is_some_and(is_shape) {
-            let tip = "only `commit`, `images`, `failover`, `folders` and `watch` take --bare and --as-deployed";
-            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
-        }
+        let unknown = error.get(ContextKind::InvalidArg).filter(|_| error.kind() == ErrorKind::UnknownArgument);
+        let tip = match unknown.map(ToString::to_string).as_deref() {
+            Some("--bare" | "--as-deployed") => {
+                "only `commit`, `images`, `failover`, `folders` and `watch` take --bare and --as-deployed"
+            }
+            Some("--key") => "name the key of a running cluster in the environment: HELIO_KEY=FILE",
+            _ => error.exit(),
+        };
+        // Both would show a flag that is only spelt alike.
+        error.remove(ContextKind::SuggestedArg);
+        error.remove(ContextKind::Usage);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
         error.exit()
     })
 }

@@ -29,6 +29,10 @@ pub struct SizeRange {
 impl SizeRange {
     /// Parses `256K` or `4K..1M`.
     pub fn parse(text: &str) -> Result<SizeRange, String> {
+        // The third dot would be read as a decimal point.
+        if text.contains("...") {
+            return Err("a range has two dots, as in 4K..1M".to_owned());
+        }
         let (min, max) = text.split_once("..").unwrap_or((text, text));
         let range = SizeRange { min: proto::units::size(min)?, max: proto::units::size(max)? };
         if range.min == 0 || range.max > CONTENTS_BYTES_MAX {

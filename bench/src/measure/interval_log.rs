@@ -85,6 +85,8 @@ pub fn read(path: &Path) -> Result<LoggedRun, BenchError> {
     if text.len() as u64 > FILE_BYTES_MAX {
         return Err("is larger than 512M, so it is no interval log of one load".into());
     }
+    // An editor or a copy on Windows may have added a byte order mark and carriage returns.
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     let summary = text.lines().find_map(|line| line.strip_prefix('#')?.strip_prefix(SUMMARY)?.parse().ok());
     let run = summary.as_ref().and_then(parse_summary);
     let mut run = run.ok_or("is no interval log of this version of bench: write one with --interval-log")?;

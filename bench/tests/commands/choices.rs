@@ -43,7 +43,7 @@ fn value_that_would_not_be_used_is_refused() {
         commit --in-flight 100000, commit --in-flight 0, commit --seconds 0.001, commit --size 0, commit --cores 0, \
         commit --size 9..1, commit --p99-below 20, commit --rate 5 --p99-below 2ms, commit --start-at 1000, \
         commit --nodes 127.0.0.1:1 --flush mmap, commit --nodes 127.0.0.1:1 --local, \
-        images --size 0, images --senders 0, images --receivers 0, images --in-flight 5000, images --seconds 2h, \
+        images --size 4K...1M, images --size 0, images --senders 0, images --receivers 0, images --in-flight 5000, images --seconds 2h, \
         images --nodes 127.0.0.1:1 --dir here, images --nodes 127.0.0.1:1 --bare, images --pictures here --size 1K, \
         images --senders 2 --workers 4, images --sealed --turns 2, images --backlog 5, images --pool --mode send, \
         images --mode receive --rate 5, images --mode drain --seconds 5, images --protocol s3 --sealed, \
@@ -75,4 +75,12 @@ fn help_lists_the_commands_of_a_user() {
     let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
     let names = Vec::from_iter(listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()));
     assert_eq!(names, ["commit", "images", "merge", "failover", "disk", "ageing", "help"]);
+}
+
+#[test]
+fn flag_for_a_key_points_to_the_environment() {
+    for words in ["images --key bench.pem", "commit --key=admin.pem"] {
+        let ran = cluster::run(bench(&std::env::temp_dir(), words));
+        assert!(ran.code == 2 && ran.stderr.contains("HELIO_KEY") && !ran.stderr.contains("--keys"), "{ran:?}");
+    }
 }

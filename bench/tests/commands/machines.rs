@@ -84,6 +84,9 @@ fn two_load_processes_give_the_percentiles_of_their_joined_samples() {
     assert!(cluster::run(bench(dir, "merge small large")).ok().stdout.contains("all samples of 2 load machines"));
 
     let log = fs::read_to_string(dir.join("large")).unwrap();
+    fs::write(dir.join("marked"), format!("\u{feff}{}", log.replace('\n', "\r\n"))).unwrap();
+    let series_of = |file: &str| json_of(bench(dir, "merge --json").arg(file))["series"].take();
+    assert_eq!(series_of("marked"), series_of("large"));
     fs::write(dir.join("cut"), &log[..log.find("Tag=delivered").unwrap()]).unwrap();
     fs::write(dir.join("other"), "hello").unwrap();
     let words =
