@@ -85,7 +85,9 @@ impl Bottleneck {
         let nodes = loads.iter().copied().filter(|(_, load)| load.elapsed_us >= PERIOD_US_MIN).collect();
         let cluster = ClusterLoad { nodes };
         let accepted = cluster.sum(|load| load.per_second(load.accepted_images));
-        let growth = cluster.max(|load| load.per_second(load.backlog_rise.saturating_sub(load.backlog_fall)));
+        // A node that catches up sees hours of growth at once, so the leader's view counts.
+        let led = cluster.nodes.iter().find(|(node, _)| *node == leader);
+        let growth = led.map_or(0.0, |(_, load)| load.per_second(load.backlog_rise.saturating_sub(load.backlog_fall)));
         let behind = cluster.nodes.iter().find(|(_, load)| has_slow_receiver(load));
         let receiver = Bottleneck::Receiver { node: behind.map(|(node, _)| *node), growth_per_second: growth as u64 };
         // Senders that run ahead of a receiver soon fill something else, too.

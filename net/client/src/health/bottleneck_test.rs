@@ -187,6 +187,7 @@ fn receiver_is_named_first_only_if_most_images_pile_up() {
     check(thin, "network n2: downlink");
     check(|nodes| nodes[0].backlog_rise = 30, "receiver: receivers or workers");
     check(|nodes| nodes[0].backlog_rise = 10, "");
+    check(|nodes| nodes[2].backlog_rise = 100_000, "");
 }
 
 #[test]
