@@ -54,7 +54,7 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), BenchError> {
     let reached = if arguments.nodes.is_empty() { start(arguments) } else { reach(arguments) }?;
     let Subject { options, shape, .. } = &reached.subject;
     let names = if reached.subject.is_remote() {
-        RunNames::temporary(options, shape.has_history, arguments.protocol)?
+        RunNames::temporary(options, shape.has_history, arguments.protocol == Protocol::S3)?
     } else {
         RunNames::fixed(options)?
     };

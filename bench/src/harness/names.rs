@@ -21,7 +21,6 @@ use proto::refusal::Refusal;
 use crate::failure::{BenchError, failed};
 use crate::report::output::note;
 use crate::supervisor;
-use crate::traffic::gateway_access::Protocol;
 
 /// The timeout of each request. It outlasts an election, and bounds the wait after Ctrl-C if the cluster is down.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -85,7 +84,7 @@ impl RunNames {
 
     /// Temporary names for an existing cluster. A key that may not manage new names gets the fixed ones, if no history
     /// is at stake, and they need not be pools: `bench-0` would stay one, which the other protocols cannot use.
-    pub fn temporary(options: &Options, has_history: bool, protocol: Protocol) -> Result<RunNames, BenchError> {
+    pub fn temporary(options: &Options, has_history: bool, is_for_s3: bool) -> Result<RunNames, BenchError> {
         let mut names = RunNames::fixed(options)?;
         let prefix = format!("bench-{}", run_mark());
         let may_manage = may_manage(&mut lock(&names.made).client, &prefix).map_err(failed("--nodes"))?;
@@ -94,7 +93,7 @@ impl RunNames {
             note(&format!("using temporary names that begin with {prefix}"));
             names.prefix = prefix;
             names.is_temporary = true;
-        } else if protocol == Protocol::S3 {
+        } else if is_for_s3 {
             return Err(BenchError::Check(
                 "this key may not manage names such as bench-*, so the pools that S3 needs would stay for good. Make \
                 one with: helio keys client bench --send-as 'bench*' --receive 'bench-*' --s3"
