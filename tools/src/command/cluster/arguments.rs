@@ -4,7 +4,6 @@ use admin::access::connect::Nodes;
 use admin::inboxes::rules;
 use admin::settings::SettingFlags;
 use clap::{ArgGroup, Args, Subcommand};
-use proto::selftest::SELF_TEST_MS_MAX;
 
 use super::elections::ElectionsArguments;
 
@@ -204,8 +203,8 @@ Examples:
 Manual: docs/operate/benchmarking.md")]
 pub struct SelfTestArguments {
     /// How long the drives, and each direction of a pair, are measured: 0.1 to 10 seconds.
-    #[arg(long = "seconds", value_name = "SECONDS", default_value = "2", value_parser = parse_test_duration)]
-    pub duration_ms: u64,
+    #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = proto::units::seconds)]
+    pub seconds: f64,
     /// Do not ask, even if the cluster is in use.
     #[arg(long)]
     pub yes: bool,
@@ -214,15 +213,6 @@ pub struct SelfTestArguments {
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
-}
-
-fn parse_test_duration(text: &str) -> Result<u64, String> {
-    let millis = proto::units::duration(text, proto::units::SECONDS)?.as_millis();
-    if (100..=SELF_TEST_MS_MAX.into()).contains(&millis) {
-        Ok(millis as u64)
-    } else {
-        Err("use 0.1 to 10 seconds".to_owned())
-    }
 }
 
 #[derive(Args, Debug)]

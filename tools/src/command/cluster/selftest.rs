@@ -1,5 +1,6 @@
 //! `helio cluster self-test`: runs the self-test, and prints its figures and what follows from them.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use admin::access::connect;
@@ -12,6 +13,7 @@ use admin::text::numbers::counted;
 use heliograph::Options;
 use heliograph::health::{rate_text, time_text};
 use proto::ids::NodeId;
+use proto::selftest::SELF_TEST_MS_MAX;
 use proto::versions::Version;
 use serde_json::{Value, json};
 
@@ -21,7 +23,12 @@ use crate::terminal::consent::{confirm, has_terminal};
 use crate::terminal::exit::{Cause, Failure};
 use crate::terminal::table::Table;
 
+const SECONDS_RANGE: RangeInclusive<f64> = 0.1..=SELF_TEST_MS_MAX as f64 / 1000.0;
+
 pub(super) fn run(arguments: &SelfTestArguments) -> Result<(), Failure> {
+    if !SECONDS_RANGE.contains(&arguments.seconds) {
+        return Err(Failure::new(Cause::Usage, "--seconds is out of range: use 0.1 to 10 seconds"));
+    }
     let survey = maintenance::survey(&arguments.nodes)?;
     let newest = survey.newest().expect("a majority has answered");
     if newest.grant.as_ref().is_some_and(|grant| !grant.administer) {
@@ -36,7 +43,7 @@ pub(super) fn run(arguments: &SelfTestArguments) -> Result<(), Failure> {
     }
     let options = Options { cluster: newest.cluster, ..connect::options(&arguments.nodes)? };
     let is_encrypted = options.key.is_some();
-    let test = SelfTest::new(&survey, options, Duration::from_millis(arguments.duration_ms));
+    let test = SelfTest::new(&survey, options, Duration::from_secs_f64(arguments.seconds));
     let seconds = test.estimate().as_secs() + 1;
     if newest.clients > 0 && !arguments.yes {
         ask(newest.clients, seconds)?;
