@@ -18,6 +18,7 @@ pub(crate) mod power;
 pub(crate) mod repairs;
 pub(crate) mod rollback;
 pub(crate) mod scrub;
+pub(crate) mod selftest;
 pub mod size;
 pub(crate) mod slow;
 pub(crate) mod stalls;

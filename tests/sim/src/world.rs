@@ -726,7 +726,11 @@ impl World {
             Effect::Reconnect { node } => return self.replace_connections(at, node, |_, _| true),
             Effect::SmallPackets { node, is_small } => return self.set_small_packets(at, node, is_small),
             Effect::Yield => return,
-            Effect::SelfTest { .. } => unreachable!("no simulated client asks for one: it measures real hardware"),
+            Effect::SelfTest { conn, request, .. } => {
+                // A simulated machine has nothing to measure.
+                let reply = Box::new(ClientReply::SelfTested { request, speeds: Box::default() });
+                return self.reply_to_client(conn, WorldEvent::Reply { conn, reply, facts: None });
+            }
             Effect::TestPackets { node } => return self.test_packets(at, node),
             Effect::ChunkWrite { ticket, extent, chunks } => {
                 let credit_guard =
