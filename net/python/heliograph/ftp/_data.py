@@ -9,6 +9,7 @@ import contextlib
 import errno
 import random
 import socket
+import threading
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -22,6 +23,8 @@ _CONNECT_SECONDS = 10.0
 _PIECE_BYTES = 256 << 10
 #: A small upload does not pay for clearing a large buffer.
 _FIRST_PIECE_BYTES = 16 << 10
+#: Held during the search for a free port. Otherwise other threads could take each port just before the search gets there.
+_CHOOSING_PORT = threading.Lock()
 
 
 class TransferError(Exception):
@@ -217,15 +220,15 @@ class PassivePort:
 def _listen(host: str, ports: range | None) -> socket.socket:
     candidates = ports or range(1)
     first = random.randrange(len(candidates))
-    for index in range(-first, len(candidates) - first):
-        try:
-            # Two threads can bind one port. Only one of them can then listen.
-            with _bound((host, candidates[index])) as listener:
-                listener.listen(4)
-                return listener
-        except OSError as error:
-            if error.errno != errno.EADDRINUSE:
-                raise
+    with _CHOOSING_PORT:
+        for index in range(-first, len(candidates) - first):
+            try:
+                with _bound((host, candidates[index])) as listener:
+                    listener.listen(4)
+                    return listener
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    raise
     raise OSError(errno.EADDRINUSE, "all of `passive_ports` are in use: widen that range")
 
 
