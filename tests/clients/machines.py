@@ -20,6 +20,8 @@ class Machine:
         self.url = f"http://{self.ip}:{PORT}"
         #: All that clients have sent since the last change.
         self.heard = b""
+        #: It answers as the gateway of a node that is marked as slow does.
+        self.is_slow = False
         self._sockets = []
 
     def serve(self, gateway):
@@ -76,6 +78,11 @@ class Machine:
             while piece := source.recv(1 << 16):
                 if is_from_client:
                     self.heard += piece
+                if self.is_slow and piece.startswith(b"GET /readyz?strict=true"):
+                    source.sendall(BUSY)
+                    continue
+                if self.is_slow and piece.startswith(b"HTTP/1.1 "):
+                    piece = piece.replace(b"\r\n", b"\r\nheliograph-slow: true\r\n", 1)
                 target.sendall(piece)
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_WR)

@@ -111,7 +111,7 @@ export class Claim {
     }
   }
 
-  /** Claims the inbox, and returns when the claim is lost. */
+  /** Claims the inbox, and returns when the claim is lost, or should move to another gateway. */
   async #listen(retries: Retries): Promise<void> {
     if (this.#until < Infinity) this.#permit(performance.now() + HELD_BACK_MS, Infinity);
     let answer: Answer;
@@ -149,6 +149,7 @@ export class Claim {
       [last, this.#query, this.#failure] = [facts.last, `?inbox=${facts.inbox}`, undefined];
       this.#permit(hasLapsed || isShared ? now + SETTLE_MS : this.#from, now + CONFIRMED_MS);
       this.#onEvent(false);
+      if (answer.isLeftBehind) return;
     }
     if (last === undefined) throw new HeliographError(503, detail);
   }

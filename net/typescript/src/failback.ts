@@ -7,7 +7,7 @@
 const WAIT_MS_MIN = 3000;
 const WAIT_MS_MAX = 30_000;
 /** Short, since Node.js does not exit during a probe. */
-const PROBE_MS_MAX = 3000;
+export const PROBE_MS_MAX = 3000;
 
 /** Whether the first gateway can accept images. It never throws. */
 export type Readiness = (signal: AbortSignal) => Promise<boolean>;

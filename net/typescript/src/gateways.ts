@@ -2,6 +2,7 @@
 // own.
 
 import { Affinity } from "./affinity.js";
+import { Departure } from "./departure.js";
 import { Failback } from "./failback.js";
 import { Liveness } from "./liveness.js";
 import { FRESH_MS, Lookup } from "./lookup.js";
@@ -24,13 +25,17 @@ export class Gateway {
   isPublic = false;
   /** Its answers have had the cluster's id. */
   hasHeader = false;
+  /** Its last answer said that its node is marked as slow. */
+  isSlow = false;
   /** The cluster id that it last reported. That holds until `checkedUntil`. */
   cluster: string | undefined;
   checkedUntil = -Infinity;
   /** When it last showed its cluster after a refusal that a foreign gateway would give. */
   clearedAt = -Infinity;
+  readonly #owner: Gateways;
 
   constructor(gateways: Gateways, host: Host, ip: string | undefined) {
+    this.#owner = gateways;
     this.host = host;
     this.address = host.address;
     this.ip = ip;
@@ -41,6 +46,11 @@ export class Gateway {
       probe: gateways.probe,
       moveTo: (successor) => gateways.replace(this, successor),
     });
+  }
+
+  /** Whether it is the one that is asked. */
+  get isPresent(): boolean {
+    return this.#owner.present === this;
   }
 
   get isUnresolved(): boolean {
@@ -119,9 +129,12 @@ export class Gateways {
   readonly hasChoice: boolean;
   readonly probe: Probe;
   readonly failback = new Failback();
+  readonly departure = new Departure();
   readonly affinity = new Affinity();
   first: Gateway;
   present: Gateway;
+  /** A slow gateway and its successor, while the client is pinned. */
+  #move: [Gateway, Gateway] | undefined;
 
   constructor(addresses: readonly string[], probe: Probe) {
     this.probe = probe;
@@ -142,10 +155,24 @@ export class Gateways {
     return [...listed.slice(start), ...listed.slice(0, start)];
   }
 
-  /** Those that could replace a silent gateway. The only one that answers may be new in its name. */
+  /** Those that could replace a silent or slow gateway. The only one that answers may be new in its name. */
   othersThan({ address, ip }: Gateway): Gateway[] {
     this.refresh();
     return this.all.filter((other) => other.address !== address || other.ip !== ip);
+  }
+
+  /** Another gateway is ready. The first that is reported replaces the slow one. */
+  onSuccessor(slow: Gateway, successor: Gateway): void {
+    if (this.present !== slow) return;
+    this.#move = [slow, successor];
+    this.leaveSlow();
+  }
+
+  /** Goes on to the successor of a slow gateway, if one was found and no upload is pinned. */
+  leaveSlow(): void {
+    if (!this.#move || this.failback.isPinned) return;
+    this.replace(...this.#move);
+    this.#move = undefined;
   }
 
   /** Starts the lookups that are due, and follows those that have ended. */

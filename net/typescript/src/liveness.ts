@@ -17,7 +17,8 @@ const GRACE_MS = 1250;
 const SLOWER_MAX = 4;
 /** The pause after an answered check, as a multiple of its duration. Probes must not fill a slow network. */
 const PAUSE_FACTOR = 4;
-const OTHERS_MAX = 3;
+/** Other gateways that are probed at once. */
+export const OTHERS_MAX = 3;
 /** A gateway that returns after it was left may only have been slow. Its grace doubles, for this long. */
 const REMEMBER_MS = 600_000;
 /** A check ends without a result after this long. */
@@ -113,7 +114,7 @@ export class Liveness<T> {
 }
 
 /** Up to `count` of them, at random. */
-function sample<T>(all: readonly T[], count: number): T[] {
+export function sample<T>(all: readonly T[], count: number): T[] {
   const left = [...all];
   return Array.from({ length: count }, () => left.splice(Math.floor(Math.random() * left.length), 1)).flatMap((one) => one);
 }

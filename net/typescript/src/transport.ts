@@ -1,9 +1,12 @@
 // The gateways of a cluster: which one is asked, and when a request is repeated.
 
 import { CLUSTER_HEADER, clusterId } from "./affinity.js";
+import { SLOW_HEADER } from "./departure.js";
 import { NotGatewayError, HeliographError, SilenceError, ForeignClusterError, UPGRADE, UnconnectedError, UntrustedError, ours } from "./errors.js";
+import { PROBE_MS_MAX } from "./failback.js";
 import { type Gateway, Gateways } from "./gateways.js";
 import { type Key, KeyFile } from "./keys.js";
+import { OTHERS_MAX, sample } from "./liveness.js";
 import { RETRY_MS } from "./lookup.js";
 import { type Outgoing, UNASKED_BYTES_MAX, fetchInSlices, isNode, request, toAddress } from "./node.js";
 import { NO_SUCH_ROUTE, UNKNOWN_KEY, codeOf, isUnknown, withCode } from "./refusals.js";
@@ -75,6 +78,11 @@ export class Answer {
     this.#leave = leave;
   }
 
+  /** Whether its gateway is slow, and the client has gone on to another. A stream should then be opened again. */
+  get isLeftBehind(): boolean {
+    return this.#gateway.isSlow && !this.#gateway.isPresent;
+  }
+
   /** The next piece; none if the answer ended, broke or fell silent. */
   async piece(silenceMs: number = SILENCE_MS): Promise<Uint8Array | undefined> {
     const stop = afterSilence(silenceMs, () => {
@@ -129,7 +137,7 @@ export class Answer {
   }
 }
 
-/** Asks one gateway until it fails, then the next, until the first is back. */
+/** Asks one gateway until it fails or is slow, then the next, until the first is back. */
 export class Transport {
   observer: Observer | undefined;
   readonly patience: number;
@@ -199,6 +207,7 @@ export class Transport {
       if (hasChoice && isSuccess(path, answer)) {
         affinity.onSuccess(gateway.cluster, round.lost);
         if (affinity.learnsNow()) void this.#learn(gateway).catch(() => undefined);
+        if (gateway.isSlow) this.#onSlow(gateway);
       }
       return answer;
     }
@@ -218,6 +227,7 @@ export class Transport {
   async #choose(): Promise<Gateway> {
     const gateways = this.#gateways;
     gateways.refresh();
+    gateways.leaveSlow();
     const { first } = gateways;
     if (gateways.present !== first && gateways.failback.returnsNow((signal) => this.#isReady(first, signal).catch(() => false))) {
       gateways.present = first;
@@ -368,11 +378,22 @@ export class Transport {
       asking.signal?.removeEventListener("abort", end);
     }
     gateway.onAnswer();
+    gateway.isSlow = response.headers.get(SLOW_HEADER) === "true";
     const answer = new Answer(response, gateway, () => this.leave(gateway));
     gateway.hasHeader = answer.cluster !== undefined;
     if (answer.cluster) gateway.onIdentified(answer.cluster);
     else if (UNREACHED.includes(answer.status)) gateway.onBroken();
     return answer;
+  }
+
+  /** Probes others in the background. Without the cluster's id, a foreign one would pass. */
+  #onSlow(slow: Gateway): void {
+    const gateways = this.#gateways;
+    if (!slow.isPresent || !gateways.affinity.cluster || !gateways.departure.searchesNow()) return;
+    const consider = async (other: Gateway): Promise<void> => {
+      if (await this.#isReady(other, AbortSignal.timeout(PROBE_MS_MAX))) gateways.onSuccessor(slow, other);
+    };
+    for (const other of sample(gateways.othersThan(slow), OTHERS_MAX)) consider(other).catch(() => undefined);
   }
 
   /** Whether it answers. A refusal counts, since a proxy may not pass this path on. */

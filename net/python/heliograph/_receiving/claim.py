@@ -111,7 +111,7 @@ class Claim:
             await self._on_event(True)
 
     async def _listen(self, retries: Retries) -> None:
-        """Claims the inbox, and returns when the claim is lost."""
+        """Claims the inbox, and returns when the claim is lost, or should move to another gateway."""
         try:
             answer = await self._transport.once("POST", f"{self._path}/claim{self._query}", on_stream=self._on_claiming)
         except HeliographError as failure:
@@ -144,6 +144,8 @@ class Claim:
                         self._outages.on_answer()
                     await self._on_held(facts["inbox"], is_shared=facts["waiting"] > 0, has_news=facts["last"] != last)
                     last = facts["last"]
+                    if answer.is_left_behind:
+                        return
             raise HeliographError(0, "the gateway does not confirm the claim: check `helio status`")
         except HeliographError as failure:
             if last is None or isinstance(failure, SupersededError):

@@ -15,6 +15,7 @@ from urllib.parse import quote, urlsplit
 
 from .._shared.runtime import Origin
 from .affinity import Affinity
+from .departure import Departure
 from .failback import Failback
 from .liveness import Liveness
 from .lookup import FRESH_SECONDS, Lookup
@@ -33,6 +34,8 @@ class Gateway:
         self.is_ipv6 = ":" in (ip or "")
         #: Its last certificate was not from the cluster's authorities.
         self.is_public = False
+        #: Its last answer said that its node is marked as slow.
+        self.is_slow = False
         self.liveness = Liveness()
         #: The cluster id that it last reported. That holds until `checked_until`.
         self.cluster: str | None = None
@@ -118,7 +121,10 @@ class Gateways:
         local = [host for host in self.hosts if len(self.hosts) == 1 or _is_local(host.origin)]
         self.present = self.first = random.SystemRandom().choice(local or self.hosts).pick()
         self.failback = Failback()
+        self.departure = Departure()
         self.affinity = Affinity()
+        #: A slow gateway and its successor, while the client is pinned.
+        self._move: tuple[Gateway, Gateway] | None = None
 
     @property
     def all(self) -> list[Gateway]:
@@ -133,6 +139,23 @@ class Gateways:
             successor = gateway.host.pick()
             start = listed.index(successor) if successor in listed else 0
         return listed[start:] + listed[:start]
+
+    def others_than(self, gateway: Gateway) -> list[Gateway]:
+        """Those that could replace it. The only one that answers may be new in its name."""
+        self.refresh()
+        return [other for other in self.all if (other.address, other.origin) != (gateway.address, gateway.origin) and not other.is_unresolved]
+
+    def on_successor(self, slow: Gateway, successor: Gateway) -> None:
+        """Another gateway is ready. The first that is reported replaces the slow one."""
+        if self.present is slow:
+            self._move = slow, successor
+            self.leave_slow()
+
+    def leave_slow(self) -> None:
+        """Goes on to the successor of a slow gateway, if one was found and no upload is pinned."""
+        if (move := self._move) and not self.failback.is_pinned:
+            self._move = None
+            self.replace(*move)
 
     def refresh(self) -> None:
         """Starts the lookups that are due, and follows those that have ended."""

@@ -13,7 +13,7 @@ import math
 import random
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from .._shared.runtime import TICK_SECONDS, Runtime, SilentError
 
@@ -27,11 +27,14 @@ _GRACE_SECONDS = 1.25
 _SLOWER_MAX = 4
 #: The pause after an answered check, as a multiple of its duration. Probes must not fill a slow network.
 _PAUSE_FACTOR = 4
+#: Other gateways that are probed at once.
 _OTHERS_MAX = 3
 #: A gateway that returns after it was left may only have been slow. Its grace doubles, for this long.
 _REMEMBER_SECONDS = 600.0
 #: A check ends without a result after this long.
 CHECK_SECONDS_MAX = 10.0
+
+_T = TypeVar("_T")
 
 
 class Liveness:
@@ -96,9 +99,8 @@ class Liveness:
                 if answered and waited >= self._grace_seconds + _SLOWER_MAX * answered[0][1]:
                     return answered[0][0]
                 if waited >= _ALONE_SECONDS and len(cancels) == 1:
-                    others = random.SystemRandom().sample(probing.others, min(len(probing.others), _OTHERS_MAX))
                     # The first probe may have lost a packet.
-                    cancels += [spawn(runtime, job) for job in (ask_own(), *map(ask, others))]
+                    cancels += [spawn(runtime, job) for job in (ask_own(), *map(ask, some_of(probing.others)))]
                 await runtime.sleep(TICK_SECONDS)
                 waited += TICK_SECONDS
             return None
@@ -120,6 +122,11 @@ class Probing(NamedTuple):
     runtime: Runtime
     probe: Callable[[], Awaitable[bool]]
     others: Sequence[Other]
+
+
+def some_of(others: Sequence[_T]) -> list[_T]:
+    """As many as are probed at once."""
+    return random.SystemRandom().sample(others, min(len(others), _OTHERS_MAX))
 
 
 def spawn(runtime: Runtime, job: Coroutine[Any, Any, None]) -> Callable[[], object]:

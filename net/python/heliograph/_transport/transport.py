@@ -19,9 +19,10 @@ from typing import Any, NamedTuple, final
 from .._shared.errors import UPGRADE, NotGatewayError, HeliographError, SourceError, ForeignClusterError, UntrustedError
 from .._shared.runtime import Body, OnStream, Request, Response, Runtime
 from .affinity import CLUSTER_HEADER
+from .departure import SLOW_HEADER
 from .gateways import Gateway, Gateways
 from .keys import Keys, cluster_context, public_context
-from .liveness import CHECK_SECONDS_MAX, Other, Probing, spawn
+from .liveness import CHECK_SECONDS_MAX, Other, Probing, some_of, spawn
 from .lookup import RETRY_SECONDS
 from .reasons import NO_SUCH_ROUTE, UNKNOWN_KEY, is_unknown, reason_of, refusal_of
 from .round import LOOKUP_SECONDS_MAX, Round
@@ -77,6 +78,11 @@ class Answer:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    @property
+    def is_left_behind(self) -> bool:
+        """Whether its gateway is slow, and the client has gone on to another. A stream should then be opened again."""
+        return self._transport.has_left_as_slow(self._gateway)
 
     def close(self) -> None:
         self._response.close()
@@ -161,7 +167,7 @@ class Answer:
 
 
 class Transport:
-    """Asks one gateway until it fails, then the next, until the first is back. Many threads or tasks may ask at once."""
+    """Asks one gateway until it fails or is slow, then the next, until the first is back. Many threads or tasks may ask at once."""
 
     def __init__(
         self, runtime: Runtime, addresses: str | Iterable[str], token: str | None, key_file: str | os.PathLike[str] | None, patience: float
@@ -246,6 +252,8 @@ class Transport:
             self._gateways.affinity.on_success(gateway.cluster, visits.lost)
             if self._gateways.affinity.learns_now():
                 spawn(self.runtime, self.hurried(CHECK_SECONDS_MAX)._learn(gateway))
+            if gateway.is_slow:
+                self._on_slow(gateway)
         return answer
 
     def leave(self, gateway: Gateway | None = None) -> None:
@@ -255,6 +263,9 @@ class Transport:
         if gateway in (None, present):
             gateways.replace(present, gateways.after(present)[0])
 
+    def has_left_as_slow(self, gateway: Gateway) -> bool:
+        return gateway.is_slow and gateway is not self._gateways.present
+
     def pinned(self) -> contextlib.AbstractContextManager[None]:
         """Meanwhile only a failure leads to another gateway."""
         return self._gateways.failback.pinned()
@@ -262,8 +273,10 @@ class Transport:
     async def _choose(self) -> Gateway:
         gateways = self._gateways
         gateways.refresh()
-        if gateways.present is not gateways.first and gateways.failback.returns_now(self.runtime, self._is_first_ready):
-            gateways.present = gateways.first
+        gateways.leave_slow()
+        first = gateways.first
+        if gateways.present is not first and gateways.failback.returns_now(self.runtime, partial(self._is_ready, first)):
+            gateways.present = first
         present = gateways.present
         if present.is_unresolved and (lookup := present.host.lookup):
             lookup.start(RETRY_SECONDS)
@@ -387,6 +400,7 @@ class Transport:
                 lookup.start(RETRY_SECONDS)
             raise _unreachable(gateway, error) from error
         gateway.on_answer()
+        gateway.is_slow = response.headers.get(SLOW_HEADER) == "true"
         answer = Answer(self, gateway, response)
         if answer.cluster:
             gateway.on_identified(answer.cluster)
@@ -395,26 +409,32 @@ class Transport:
         return answer
 
     def _on_quiet(self, gateway: Gateway, since: float) -> None:
-        # The only address that answers may be one that the name did not have before.
-        self._gateways.refresh()
-        others = [
-            Other(partial(self._probe, other), partial(self._gateways.replace, gateway, other))
-            for other in self._gateways.all
-            if (other.address, other.origin) != (gateway.address, gateway.origin) and not other.is_unresolved
-        ]
+        gateways = self._gateways
+        others = [Other(partial(self._probe, other), partial(gateways.replace, gateway, other)) for other in gateways.others_than(gateway)]
         gateway.liveness.on_quiet(since, Probing(self.runtime, partial(self._probe, gateway), others))
+
+    def _on_slow(self, slow: Gateway) -> None:
+        """Probes others in the background. Without the cluster's id, a foreign one would pass."""
+        gateways = self._gateways
+
+        async def consider(other: Gateway) -> None:
+            if await self._is_ready(other):
+                gateways.on_successor(slow, other)
+
+        if slow is gateways.present and gateways.affinity.cluster and gateways.departure.searches_now():
+            for other in some_of(gateways.others_than(slow)):
+                spawn(self.runtime, consider(other))
 
     async def _probe(self, gateway: Gateway) -> bool:
         """Whether it answers. A refusal counts, since a proxy may not pass this path on."""
         return await self._text_of(gateway, "/livez") is not None
 
-    async def _is_first_ready(self) -> bool:
-        first = self._gateways.first
-        if await self._text_of(first, "/readyz?strict=true") != b"ready\n":
+    async def _is_ready(self, gateway: Gateway) -> bool:
+        if await self._text_of(gateway, "/readyz?strict=true") != b"ready\n":
             return False
         with contextlib.suppress(HeliographError, RuntimeError):
             if cluster := self._gateways.affinity.cluster:
-                await self.hurried(CHECK_SECONDS_MAX)._check(first, cluster)
+                await self.hurried(CHECK_SECONDS_MAX)._check(gateway, cluster)
             return True
         return False
 
