@@ -46,6 +46,7 @@ use crate::server::guard::{self, OriginGuard};
 pub use crate::server::https::{CertificateError, Certificates};
 use crate::server::identity;
 use crate::server::probes::{self, Readiness};
+use crate::server::slow_mark;
 pub use crate::server::traffic::take_traffic;
 use crate::server::{HttpServer, Routers};
 use crate::shared::body_files::BodyFiles;
@@ -355,6 +356,7 @@ fn http_router(
         .layer(DefaultBodyLimit::disable())
         .layer(middleware::from_fn_with_state(gateway.options.key.is_some(), basic_auth::admit))
         .layer(middleware::from_fn_with_state(readiness, identity::check))
+        .layer(SetResponseHeaderLayer::overriding(slow_mark::HEADER, slow_mark::value))
         .layer(middleware::from_fn_with_state(guard, guard::check))
         .layer(SetResponseHeaderLayer::overriding(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")))
         .with_state(gateway)

@@ -14,6 +14,7 @@ pub mod https;
 pub mod identity;
 pub mod probes;
 mod request;
+pub mod slow_mark;
 pub mod traffic;
 
 use std::io;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use transport::Notify;
 
+use heliograph::connecting::in_process::InProcessNode;
 use logic::io::events::CoreNote;
 use logic::io::view::View;
 use proto::grants::KeyId;
@@ -17,6 +18,7 @@ use crate::limits::REFUSAL_WARNINGS_MAX;
 /// One core's copy of the facts by which it accepts and ends connections.
 #[derive(Default)]
 pub(crate) struct CoreMembership {
+    node: NodeId,
     cluster: Cell<ClusterId>,
     incarnation: Cell<Incarnation>,
     /// The nodes whose connections are accepted.
@@ -33,6 +35,10 @@ pub(crate) struct CoreMembership {
 }
 
 impl CoreMembership {
+    pub(crate) fn new(node: NodeId) -> CoreMembership {
+        CoreMembership { node, ..CoreMembership::default() }
+    }
+
     /// `ClusterId::UNKNOWN` until this node has formed or joined one.
     pub(crate) fn cluster(&self) -> ClusterId {
         self.cluster.get()
@@ -74,9 +80,10 @@ impl CoreMembership {
         self.view.borrow().ring.member(address.node).is_none_or(|member| address.core.0 < member.cores)
     }
 
-    /// Keeps the view in a note that is on its way to this core's logic.
+    /// Keeps the view in a note that is on its way to this core's logic, and tells the gateway if this node is slow.
     pub(crate) fn on_note(&self, note: &CoreNote) {
         if let CoreNote::View(view) = note {
+            InProcessNode::note_slow(view.ring.member(self.node).is_some_and(|member| member.slow));
             self.view.replace(Arc::clone(view));
         }
     }

@@ -205,7 +205,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         balancer: CoreBalancer::new(config.cores),
         peers,
         overflow,
-        membership: CoreMembership::default(),
+        membership: CoreMembership::new(me.node),
         chunks: files.chunks,
         dir: dir.view().clone(),
         drives: dir.view().drives().map(|(drive, _)| (drive, CoreDrive::default())).collect(),

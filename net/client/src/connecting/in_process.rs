@@ -5,12 +5,15 @@
 
 use std::io;
 use std::os::unix::net::UnixStream;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use proto::counters::NodeCounters;
 use proto::refusal::Refusal;
 
 static OWN: Mutex<Weak<InProcessNode>> = Mutex::new(Weak::new());
+/// Apart from `OWN`, since every answer of the gateway reads it.
+static IS_SLOW: AtomicBool = AtomicBool::new(false);
 
 /// A node in this process. Only for Heliograph's own crates: no part of the library's interface.
 #[doc(hidden)]
@@ -43,9 +46,24 @@ impl InProcessNode {
         std::mem::take(&mut self.counts.lock().unwrap_or_else(PoisonError::into_inner).refused)
     }
 
+    /// The node in this process tells whether the cluster has marked it as slow.
+    pub fn note_slow(is_slow: bool) {
+        IS_SLOW.store(is_slow, Ordering::Relaxed);
+    }
+
+    /// Whether this process has a node that is marked as slow.
+    pub fn is_slow() -> bool {
+        IS_SLOW.load(Ordering::Relaxed)
+    }
+
+    /// The node in this process, if `address` is its address.
+    pub(crate) fn at(address: &str) -> Option<Arc<InProcessNode>> {
+        let node = OWN.lock().unwrap_or_else(PoisonError::into_inner).upgrade()?;
+        if node.addresses.iter().any(|own| own == address) { Some(node) } else { None }
+    }
+
     /// Connects to the node in this process. `None` if `address` is not its address, or connecting fails.
     pub(super) fn dial(address: &str) -> Option<UnixStream> {
-        let node = OWN.lock().unwrap_or_else(PoisonError::into_inner).upgrade()?;
-        if node.addresses.iter().any(|own| own == address) { (node.dial)().ok() } else { None }
+        (InProcessNode::at(address)?.dial)().ok()
     }
 }

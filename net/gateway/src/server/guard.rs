@@ -36,6 +36,7 @@ const EXPOSED_HEADERS: &[&str] = &[
     "heliograph-origin",
     "heliograph-path",
     "heliograph-receipt",
+    "heliograph-slow",
     "location",
     "retry-after",
     "tus-checksum-algorithm",

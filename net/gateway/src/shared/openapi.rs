@@ -151,7 +151,8 @@ fn complete_document(mut document: Value) -> Value {
         "version": "1",
         "description": "A replicated queue for images. Over HTTP, each is received at least once: in order from an ordered inbox, in any order from a pool. Errors are problem documents (RFC 9457).\n\n\
             The header `Heliograph-Cluster` of an answer names the cluster. If a request repeats that header, any \
-            other cluster refuses it. An unknown query parameter gets 400, except `_`. With Basic authentication, unknown ones are \
+            other cluster refuses it. An answer with `Heliograph-Slow: true` comes from a node that is marked as slow: \
+            use another one if you can. An unknown query parameter gets 400, except `_`. With Basic authentication, unknown ones are \
             ignored unless they resemble a known one.\n\n\
             A request that can delete images gets 400, and changes nothing, if it has input that would be ignored: an \
             unexpected body, a parameter that is repeated or has no value, a `proof` of another place, or a conditional \
