@@ -358,6 +358,7 @@ fn home_info(home_info: &HomeInfo) -> Result<(), CheckError> {
         internal_name("guide.name", &home_info.name)?;
     }
     length("contacts", home_info.contacts.len(), 0, NODES_MAX)?;
+    length("slow", home_info.slow.len(), 0, NODES_MAX)?;
     for contact in &home_info.contacts {
         node("contacts.node", contact.node)?;
         cores(contact.cores)?;

@@ -15,6 +15,10 @@ pub struct HomeInfo {
     pub name: String,
     /// The version of the ring that it was made from.
     pub epoch: RingEpoch,
+    /// The nodes that are marked as slow, whether or not they are contacts. Clients leave them.
+    // It needs no version gate: no node stores it, and a client that does not know it stays.
+    #[wire(with = sparse)]
+    pub slow: Vec<NodeId>,
 }
 
 /// A node as a client sees it.
@@ -36,5 +40,10 @@ impl HomeInfo {
     /// The node that serves the name.
     pub fn home(&self) -> Option<&NodeContact> {
         self.contacts.first().filter(|contact| contact.up)
+    }
+
+    /// The contacts that are down or slow.
+    pub fn avoided(&self) -> impl Iterator<Item = &NodeContact> {
+        self.contacts.iter().filter(|contact| !contact.up || self.slow.contains(&contact.node))
     }
 }

@@ -247,6 +247,7 @@ impl Ring {
             name: client.to_owned(),
             epoch: self.epoch,
             contacts: found.into_iter().map(Member::contact).collect(),
+            slow: self.slow().collect(),
         }
     }
 

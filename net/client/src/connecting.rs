@@ -5,6 +5,7 @@
 //! | `actions`, `replies` | the options, inputs and actions of all sessions; which session gets a reply |
 //! | `connector` | chooses a node, detects its failure, and fails over |
 //! | `backoff`, `timeouts`, `failback` | when it retries, gives up, and returns to its first node |
+//! | `departure` | when it leaves a slow node |
 //! | `reachability`, `refusals`, `address_errors` | what it has learned about each address |
 //! | `driver`, `runtime` | executes a session's actions, on a thread or on tokio |
 //! | `connection`, `socket`, `rate_limiter` | frames on one socket; TLS; the rate limit |
@@ -20,6 +21,7 @@ pub(crate) mod backoff;
 pub mod connection;
 pub mod connector;
 pub mod credentials;
+pub(crate) mod departure;
 pub(crate) mod driver;
 pub(crate) mod failback;
 pub(crate) mod foreign_clusters;

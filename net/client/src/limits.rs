@@ -116,6 +116,10 @@ pub(crate) const MOVE_AFTER: Duration = Duration::from_secs(2);
 pub(crate) const FAILBACK_FIRST: Duration = Duration::from_secs(3);
 /// The longest wait before a failback. An attempt stalls the client for a second if the address drops packets.
 pub(crate) const FAILBACK_MAX: Duration = Duration::from_secs(120);
+/// A client that has tried to leave a slow node makes no other attempt for this long.
+pub(crate) const DEPARTURE_WAIT_FIRST: Duration = Duration::from_secs(3);
+/// The longest such wait. An attempt stalls the client for a second if the address drops packets.
+pub(crate) const DEPARTURE_WAIT_MAX: Duration = Duration::from_secs(120);
 /// A sender avoids a home that failed this often in a row.
 pub(crate) const HOME_FAILURES_MAX: u32 = 3;
 /// A sender tries an avoided home again after this time.

@@ -3959,6 +3959,7 @@ impl<'a> Guide<'a> {
   pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
   pub const VT_EPOCH: ::flatbuffers::VOffsetT = 6;
   pub const VT_CONTACTS: ::flatbuffers::VOffsetT = 8;
+  pub const VT_SLOW: ::flatbuffers::VOffsetT = 10;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -3971,6 +3972,7 @@ impl<'a> Guide<'a> {
   ) -> ::flatbuffers::WIPOffset<Guide<'bldr>> {
     let mut builder = GuideBuilder::new(_fbb);
     builder.add_epoch(args.epoch);
+    if let Some(x) = args.slow { builder.add_slow(x); }
     if let Some(x) = args.contacts { builder.add_contacts(x); }
     if let Some(x) = args.name { builder.add_name(x); }
     builder.finish()
@@ -3998,6 +4000,13 @@ impl<'a> Guide<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Contact>>>>(Guide::VT_CONTACTS, None).unwrap()}
   }
+  #[inline]
+  pub fn slow(&self) -> Option<::flatbuffers::Vector<'a, u64>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Guide::VT_SLOW, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Guide<'_> {
@@ -4009,6 +4018,7 @@ impl ::flatbuffers::Verifiable for Guide<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
      .visit_field::<u64>("epoch", Self::VT_EPOCH, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Contact>>>>("contacts", Self::VT_CONTACTS, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("slow", Self::VT_SLOW, false)?
      .finish();
     Ok(())
   }
@@ -4017,6 +4027,7 @@ pub struct GuideArgs<'a> {
     pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub epoch: u64,
     pub contacts: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Contact<'a>>>>>,
+    pub slow: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
 }
 impl<'a> Default for GuideArgs<'a> {
   #[inline]
@@ -4025,6 +4036,7 @@ impl<'a> Default for GuideArgs<'a> {
       name: None, // required field
       epoch: 0,
       contacts: None, // required field
+      slow: None,
     }
   }
 }
@@ -4045,6 +4057,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> GuideBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_contacts(&mut self, contacts: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<Contact<'b >>>>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Guide::VT_CONTACTS, contacts);
+  }
+  #[inline]
+  pub fn add_slow(&mut self, slow: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Guide::VT_SLOW, slow);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> GuideBuilder<'a, 'b, A> {
@@ -4069,6 +4085,7 @@ impl ::core::fmt::Debug for Guide<'_> {
       ds.field("name", &self.name());
       ds.field("epoch", &self.epoch());
       ds.field("contacts", &self.contacts());
+      ds.field("slow", &self.slow());
       ds.finish()
   }
 }

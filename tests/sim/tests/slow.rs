@@ -25,6 +25,13 @@ fn slow_leader_is_replaced() {
 }
 
 #[test]
+fn sender_that_connects_after_the_mark_leaves_the_slow_node() {
+    for mut run in runs(2) {
+        run.senders_begin_at_a_slow_node(Fault::Pauses);
+    }
+}
+
+#[test]
 fn nobody_is_avoided_when_all_are_slow() {
     for way in WAYS {
         for mut run in runs(2) {

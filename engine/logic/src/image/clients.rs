@@ -52,7 +52,7 @@ struct ConnectedClient {
     /// The client's rights. `None` allows everything.
     grant: Option<Arc<Grant>>,
     restrictions: KeyRestrictions,
-    /// This node was already marked as slow when the client connected.
+    /// This node has been marked as slow ever since the client connected.
     connected_while_slow: bool,
     // The last ring epoch that the client was told.
     epoch: RingEpoch,
@@ -210,6 +210,7 @@ impl ClientStage {
         };
         if client.epoch != cx.view.ring.epoch() {
             client.epoch = cx.view.ring.epoch();
+            client.connected_while_slow &= is_own_node_slow(cx);
             cx.reply(conn, ClientReply::HomeInfo(client.home_info(cx)));
         }
         true
@@ -265,7 +266,7 @@ impl ClientStage {
     }
 
     /// Whether a sender should reconnect elsewhere, since this node has become slow. A sender that connected to the
-    /// slow node anyway may have no other route, so it stays.
+    /// slow node anyway may have no other route, so it decides by itself: its welcome names the slow nodes.
     fn should_leave_slow_node(&self, cx: &Context<'_>, conn: ConnId) -> bool {
         is_own_node_slow(cx)
             && self.conns.get(&conn).is_some_and(|client| !client.connected_while_slow)

@@ -13,6 +13,7 @@ use crate::administering::session::{RequestEvent, RequestInput, RequestSession, 
 use crate::connecting::actions::{ConnectionInput, RequestKey, SessionAction, SessionFailure};
 use crate::connecting::affinity::ClusterAffinity;
 use crate::connecting::driver::{ConnectionDriver, DriverInput};
+use crate::connecting::in_process::InProcessNode;
 use crate::connecting::options::Options;
 use crate::connecting::runtime::Runtime;
 use crate::error::ClientError;
@@ -73,8 +74,13 @@ pub(crate) struct RequestDriver<C> {
 
 impl<C: Send + 'static> RequestDriver<C> {
     pub(crate) fn new(runtime: Runtime, options: Options) -> Result<RequestDriver<C>, ClientError> {
+        let mut session = RequestSession::new(options.session()?);
+        // The gateway of a slow node would reach the others only through that node's own port.
+        if options.nodes.iter().all(|address| InProcessNode::at(address).is_some()) {
+            session.stay_at_slow_nodes();
+        }
         Ok(RequestDriver {
-            session: RequestSession::new(options.session()?),
+            session,
             affinity: ClusterAffinity::find(&options),
             naming: None,
             io: ConnectionDriver::new(runtime, options.key),

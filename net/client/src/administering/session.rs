@@ -300,6 +300,11 @@ impl RequestSession {
         }
     }
 
+    /// Makes the session ignore that a node is marked as slow.
+    pub(crate) fn stay_at_slow_nodes(&mut self) {
+        self.connector.stay_at_slow_nodes();
+    }
+
     /// Takes one input, and appends any number of actions in the order in which they must be carried out.
     pub fn step(&mut self, now: Timestamp, input: RequestInput, actions: &mut Vec<SessionAction<RequestEvent>>) {
         match input {
@@ -317,7 +322,9 @@ impl RequestSession {
         self.fail_overdue(now, actions);
         self.ask_again(now, actions);
         let is_between = || !self.open.is_empty() && self.open.values().all(|open| open.asked.is_none());
-        if self.fails_back && self.connector.is_failback_due(now) && is_between() {
+        if self.connector.is_departure_due(now) && is_between() {
+            self.connector.leave_slow_node(now, actions);
+        } else if self.fails_back && self.connector.is_failback_due(now) && is_between() {
             self.connector.fail_back(now, actions);
         }
         self.ask(now, actions);

@@ -289,3 +289,85 @@ fn worker_returns_to_its_first_node_between_requests() {
          status q3",
     );
 }
+
+#[test]
+fn worker_leaves_a_slow_node_between_requests_and_returns_once_it_has_recovered() {
+    let mut session = RequestSession::new(options(&["a", "b"], Routing::Home));
+    session.fails_back = true;
+    check_with(
+        session,
+        "0 start
+         0 up 1
+         1 ask 1 status
+         2 slow 1
+         3 status 1
+         4 ask 2 status
+         5 up 2 slow 1
+         6 fit
+         7 status 2
+         4000 pong
+         4000 ask 3 status
+         4001 slow
+         4001 status 3
+         4002 ask 4 status",
+        "connect a for any
+         status q1
+         ! 1 Status
+         close
+         connect b for any
+         status q0
+         status q2
+         ! 2 Status
+         status q3
+         ! 3 Status
+         close
+         connect a for any",
+    );
+}
+
+#[test]
+fn client_that_reaches_no_other_node_goes_back_to_the_slow_one_and_tries_again_later() {
+    check(
+        "0 start
+         0 ask 1 status
+         1 up 1 slow 1
+         2 fail
+         3 up 1 slow 1
+         4 status 1
+         2900 pong
+         2900 ask 2 status
+         2901 status 2
+         3100 ask 3 status
+         3101 up 3 slow 1
+         3102 behind
+         3103 up 1 slow 1",
+        "connect a for any
+         close
+         connect b for any
+         connect a for any
+         status q1
+         ! 1 Status
+         status q2
+         ! 2 Status
+         close
+         connect c for any
+         status q0
+         close
+         connect a for any
+         status q3",
+    );
+}
+
+#[test]
+fn client_stays_at_a_slow_node_if_it_has_no_better_one() {
+    let stays = |session, welcome: &str| {
+        check_with(session, &format!("0 start\n 1 {welcome}\n 2 ask 1 status"), "connect a for any\n status q1");
+    };
+    let session = |nodes, routing| RequestSession::new(options(nodes, routing));
+    stays(session(&["a"], Routing::Fixed), "up 1 slow 1");
+    stays(session(&["a", "b"], Routing::Fixed), "up 1 slow 1 2");
+    stays(session(&["a", "b"], Routing::Any), "up 1 slow 2");
+    let mut beside_node = session(&["a"], Routing::Home);
+    beside_node.stay_at_slow_nodes();
+    stays(beside_node, "up 1 slow 1");
+}

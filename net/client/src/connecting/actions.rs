@@ -27,7 +27,7 @@ pub struct ConnectionId(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestKey(pub u64);
 
-/// Which node a sender goes to.
+/// Which node a sender goes to. With each routing, it leaves a node that is marked as slow if it reaches another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Routing {
     /// The home node and core of the next image's first receiver; any other node if that one does not answer. A sender

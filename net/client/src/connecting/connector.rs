@@ -17,7 +17,7 @@
 //!
 //! The addresses that the cluster advertises may be unreachable from this client: see `reachability`. A client that
 //! needs no particular node returns to its first address (`failback`), and stays if that node's status says that it is
-//! ready.
+//! ready. A client leaves a slow node for one that is ready (`departure`): when it connects, or when its session asks.
 //!
 //! Any byte shows that a node is alive (`ConnectionInput::Progress`). A node that receives slowly repeats its credit as
 //! a keepalive. The node keeps a partly received chunk, so the client reconnects to it: at once, or as soon as another
@@ -40,6 +40,7 @@ use crate::connecting::actions::{
 };
 use crate::connecting::address_errors::AddressErrors;
 use crate::connecting::backoff::Backoff;
+use crate::connecting::departure::Departure;
 use crate::connecting::failback::Failback;
 use crate::connecting::reachability::AddressReachability;
 use crate::connecting::refusals::HandshakeRefusals;
@@ -51,8 +52,8 @@ use crate::limits::{
     KEEPALIVE_RECENT, PING_AFTER,
 };
 
-/// The request for the status of a node to which the connection returns. No session has a request on that connection
-/// yet.
+/// The request for the status of a node to which the connection moves by choice. No session has a request on that
+/// connection yet.
 const READINESS_REQUEST: RequestId = RequestId(0);
 
 /// What an input about the connection means to its session.
@@ -118,6 +119,7 @@ pub struct NodeConnector {
     nodes: Vec<String>,
     reachability: AddressReachability,
     failback: Failback,
+    departure: Departure,
     routing: Routing,
     /// Only the home of its inbox can serve this session. Any node serves a sender.
     needs_home: bool,
@@ -150,6 +152,8 @@ pub struct NodeConnector {
     interrupted_upload: Option<(String, CoreId)>,
     /// Where the next attempt goes.
     next_attempt: Option<(String, CoreSelector, ReadinessCheck)>,
+    /// The slow node that is being left. The client goes back there if the present attempt fails.
+    fallback: Option<(String, CoreSelector)>,
     last_errors: AddressErrors,
 }
 
@@ -159,6 +163,7 @@ impl NodeConnector {
             nodes: options.nodes.clone(),
             reachability: AddressReachability::new(&options.nodes),
             failback: Failback::new(&options.nodes),
+            departure: Departure::new(),
             routing: options.routing,
             needs_home,
             sends_images: false,
@@ -179,6 +184,7 @@ impl NodeConnector {
             was_slow: false,
             interrupted_upload: None,
             next_attempt: None,
+            fallback: None,
             last_errors: AddressErrors::default(),
         }
     }
@@ -192,6 +198,11 @@ impl NodeConnector {
     /// Treats only the first address as user-supplied, and the others as advertised by the cluster.
     pub fn with_first_given(self) -> NodeConnector {
         NodeConnector { reachability: AddressReachability::new(&self.nodes[..self.nodes.len().min(1)]), ..self }
+    }
+
+    /// Makes the connector ignore that a node is marked as slow.
+    pub(crate) fn stay_at_slow_nodes(&mut self) {
+        self.departure = Departure::never();
     }
 
     /// The present node does not hand the connection over to the home, so the home's own address is worth another try.
@@ -375,6 +386,19 @@ impl NodeConnector {
         self.state = ConnectorState::Down { retry_at: now };
     }
 
+    /// Closes the connection to try another node, if the present one is slow and an attempt is due. Returns whether it
+    /// did.
+    pub(crate) fn leave_slow_node<E>(&mut self, now: Timestamp, actions: &mut Vec<SessionAction<E>>) -> bool {
+        let Some(up) = self.up().filter(|_| self.is_departure_due(now)) else { return false };
+        let target = up.target.clone();
+        self.fallback = Some((up.address.clone(), target.clone()));
+        let others = self.alternatives(now);
+        self.next_attempt = Some((self.departure.begin(now, &others).to_owned(), target, ReadinessCheck::Due));
+        self.close(actions);
+        self.state = ConnectorState::Down { retry_at: now };
+        true
+    }
+
     /// Closes the connection and connects again after `wait`; the node did nothing wrong.
     pub fn pause<E>(&mut self, now: Timestamp, wait: Duration, actions: &mut Vec<SessionAction<E>>) {
         self.switch_node(now, actions);
@@ -394,8 +418,9 @@ impl NodeConnector {
             is_repeated: false,
             deadline: None,
         };
-        *self =
-            NodeConnector { connection_last: self.connection_last, ..NodeConnector::new(&options, self.needs_home) };
+        let departure = std::mem::replace(&mut self.departure, Departure::new());
+        let connection_last = self.connection_last;
+        *self = NodeConnector { connection_last, departure, ..NodeConnector::new(&options, self.needs_home) };
     }
 
     /// Closes the connection, and never connects again.
@@ -481,6 +506,15 @@ impl NodeConnector {
         self.routing == Routing::Home && self.up().is_some() && self.failback.is_due(now, &self.home_info)
     }
 
+    /// Whether the connection is up to a slow node, and it is time to try another. A receiver that can reach its home
+    /// goes there instead.
+    pub(crate) fn is_departure_due(&self, now: Timestamp) -> bool {
+        self.up().is_some_and(|up| self.home_info.slow.contains(&up.node))
+            && self.departure.is_due(now, &self.home_info)
+            && !(self.needs_home && self.is_away_from_home(now, &self.home_info.name))
+            && !self.alternatives(now).is_empty()
+    }
+
     /// Whether a node has said that senders to `inbox_name` may use any node.
     pub(crate) fn is_unpinned(&self, inbox_name: &str) -> bool {
         self.unpinned_receiver.as_deref() == Some(inbox_name)
@@ -548,6 +582,7 @@ impl NodeConnector {
             return self.on_handshake_refused(now, address, Refusal::NotReady, text);
         }
         self.timeouts.on_connected(now);
+        self.fallback = None;
         if let Some((there, core)) = self.interrupted_upload.take().filter(|(there, _)| *there != address) {
             self.close(actions);
             self.next_attempt = Some((there, CoreSelector::Core(core), ReadinessCheck::Due));
@@ -580,10 +615,10 @@ impl NodeConnector {
             pinged_at: None,
             missed,
         });
-        ConnectorEvent::Established(welcome)
+        if self.leave_slow_node(now, actions) { ConnectorEvent::Nothing } else { ConnectorEvent::Established(welcome) }
     }
 
-    /// Handles a reply during the readiness check of a node to which the connection returns.
+    /// Handles a reply during the readiness check of a node to which the connection moves by choice.
     fn on_checked<E>(
         &mut self,
         now: Timestamp,
@@ -775,6 +810,19 @@ impl NodeConnector {
         found
     }
 
+    /// The candidates for which a slow node is worth leaving.
+    fn alternatives(&self, now: Timestamp) -> Vec<String> {
+        let here = self.address();
+        let mut found = self.candidates();
+        found.retain(|address| {
+            Some(address) != here.as_ref()
+                && !self.is_avoided(now, address)
+                && !self.reachability.excludes(address)
+                && !self.home_info.avoided().any(|contact| contact.address == *address)
+        });
+        found
+    }
+
     /// The home of `inbox_name`, if it seems reachable.
     fn home(&self, now: Timestamp, inbox_name: &str) -> Option<&NodeContact> {
         let home = self.known_home(inbox_name).filter(|home| home.cores > 0 && !home.address.is_empty())?;
@@ -828,10 +876,13 @@ impl NodeConnector {
         {
             let address = up.address.clone();
             let core = up.core;
-            // The node may be why the upload was slow, and it keeps whoever connects after it was marked as slow.
+            // The node may be why the upload was slow.
             let check = if self.has_other(now) { ReadinessCheck::Due } else { ReadinessCheck::None };
             self.next_attempt = Some((address.clone(), CoreSelector::Core(core), check));
             self.interrupted_upload = Some((address, core));
+        }
+        if let Some((address, target)) = self.fallback.take() {
+            self.next_attempt = Some((address, target, ReadinessCheck::None));
         }
         if let Some(address) = self.address() {
             let failures = self.backoffs.get(&address).map_or(0, |backoff| backoff.failures).saturating_add(1);

@@ -44,11 +44,10 @@ impl Failback {
         self.due_at = Some(now + self.wait);
     }
 
-    /// Whether it is time for an attempt. None is made while the cluster says that the node is down.
+    /// Whether it is time for an attempt. None is made while the cluster says that the node is down or slow.
     pub(crate) fn is_due(&self, now: Timestamp, home_info: &HomeInfo) -> bool {
-        let mut down = home_info.contacts.iter().filter(|contact| !contact.up);
         self.due_at.is_some_and(|due_at| now >= due_at)
-            && !down.any(|contact| Some(contact.node) == self.node || contact.address == self.address)
+            && !home_info.avoided().any(|contact| Some(contact.node) == self.node || contact.address == self.address)
     }
 
     /// An attempt begins. Returns its address.

@@ -52,6 +52,14 @@ pub(crate) fn client_of(node: u64) -> String {
     (0..).map(|i| format!("g{i}")).find(|name| ring.home(name).unwrap().node == NodeId(node)).unwrap()
 }
 
+/// The ring of `epoch` 2, in which these nodes are slow.
+fn ring_with_slow(slow: &[&str]) -> Ring {
+    slow.iter().fold(ring(2, &[]), |ring, node| {
+        let member = ring.member(NodeId(number(node))).unwrap();
+        ring.with(RingEpoch(2), Member { slow: true, ..member.clone() })
+    })
+}
+
 pub(crate) fn welcome(node: u64, client: &str) -> Box<Welcome> {
     Box::new(Welcome {
         version: 3,
@@ -78,8 +86,8 @@ impl ScriptedConnections {
         ConnectionId(self.last)
     }
 
-    /// `up NODE`, `forming NODE`, `fail`, `refuse REASON`, `drop`, `pong`, `fit`, `behind`, `found NAME`, `stay NODE
-    /// NAME`, `ring EPOCH DOWN..`, `failure REASON`; else `None`.
+    /// `up NODE`, `up NODE slow NODE..`, `forming NODE`, `fail`, `refuse REASON`, `drop`, `pong`, `fit`, `behind`, `found
+    /// NAME`, `stay NODE NAME`, `ring EPOCH DOWN..`, `slow NODE..`, `failure REASON`; else `None`.
     pub(crate) fn input(&self, words: &[&str]) -> Option<ConnectionInput> {
         let connection = self.connection();
         let reply = |reply| Some(ConnectionInput::Reply { connection, reply, body: None });
@@ -87,6 +95,12 @@ impl ScriptedConnections {
             ["up", node] => {
                 Some(ConnectionInput::Connected { connection, welcome: welcome(number(node), &self.client) })
             }
+            ["up", node, "slow", slow @ ..] => {
+                let mut welcome = welcome(number(node), &self.client);
+                welcome.home_info = ring_with_slow(slow).home_info(&self.client);
+                Some(ConnectionInput::Connected { connection, welcome })
+            }
+            ["slow", slow @ ..] => reply(ClientReply::HomeInfo(ring_with_slow(slow).home_info(&self.client))),
             ["forming", node] => {
                 let mut welcome = welcome(number(node), &self.client);
                 welcome.enabled = Version(Version::BASE.0 - 1);

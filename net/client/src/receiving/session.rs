@@ -203,6 +203,9 @@ impl InboxSession {
             self.connector.note_refusal(Refusal::NotReady, "the node does not open the inbox");
             self.fail_over(now, actions);
         }
+        if self.connector.leave_slow_node(now, actions) {
+            self.on_down();
+        }
         self.acknowledge(now, actions);
         self.end.on_done(self.ack_sent_upto.max(self.acked_upto));
         self.grant_credit(actions);

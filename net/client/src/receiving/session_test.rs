@@ -618,3 +618,30 @@ fn receiver_finds_its_home_in_a_cluster_that_was_restored_to_an_older_ring() {
     script.run("0 start\n 1 up 1\n 2 up 3\n 3 moved 5 3");
     assert!(search(script, 3, |_| "1") < 3_000);
 }
+
+#[test]
+fn receiver_that_cannot_reach_its_home_is_handed_over_by_a_node_that_is_not_slow() {
+    let name = client_of(3);
+    let session = InboxSession::new(options(&["a", "b"], Routing::Home), &name, None).unwrap();
+    check(
+        InboxScript { session, connections: ScriptedConnections::default(), name, text: String::new() },
+        "0 start
+         1 up 1
+         2 fail
+         3 up 1
+         4 opened 0
+         5 slow 1
+         6 up 2 slow 1
+         7 fit",
+        "connect a for ME
+         close
+         connect c for ME
+         connect a for ME
+         open inbox of ME
+         ! opened b4 acked 0
+         close
+         connect b for ME
+         status q0
+         open inbox of ME",
+    );
+}

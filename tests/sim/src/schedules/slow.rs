@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use heliograph::connecting::actions::Routing;
 use proto::ids::NodeId;
 use proto::time::Timestamp;
 
 use crate::faults::Fault;
 use crate::scenario::{Run, RunSummary};
+use crate::users::transfers::SenderUser;
 use crate::world::{World, WorldEvent};
 
 /// `Fault::Pauses`: a pause, and the time from one to the next.
@@ -138,6 +140,24 @@ impl Run {
         self.heal();
         self.pass(Duration::from_secs(15));
         assert_eq!(self.world.slow_nodes(), [], "it has recovered");
+        self.settle()
+    }
+
+    /// Senders that begin at a node after it was marked as slow, and were given no other, do not wait for it.
+    pub fn senders_begin_at_a_slow_node(&mut self, fault: Fault) -> RunSummary {
+        let leader = self.warm_up();
+        let slow = self.world.nodes().into_iter().find(|node| *node != leader).expect("there are several nodes");
+        self.world.slow_down(slow, fault, FOR_GOOD);
+        self.flow(Duration::from_secs(5));
+        assert_eq!(self.world.slow_nodes(), [slow]);
+        for (number, sender) in self.senders.iter_mut().enumerate() {
+            sender.leave(&mut self.world);
+            *sender = SenderUser::at(&mut self.world, &format!("camera{number}"), Routing::Any, slow);
+        }
+        self.flow(Duration::from_secs(1));
+        let worst = self.flow(Duration::from_secs(1));
+        assert!(worst < PROMPT, "images still wait for {slow}: {worst:?}");
+        self.heal();
         self.settle()
     }
 

@@ -6,6 +6,7 @@ use std::io::{Read, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use heliograph::{Client, Options, Routing};
 use proto::ids::NodeId;
 
 use super::fixture::{Fixture, connect, exchange, until};
@@ -66,13 +67,14 @@ fn probe_tells_of_its_own_node() {
 }
 
 #[test]
-fn only_the_strict_probe_refuses_a_slow_node() {
+fn slow_node_fails_only_the_strict_probe_and_tells_clients_to_leave() {
     let mut fixture = Fixture::start(3, |_| Vec::new());
     let slow = fixture.cluster.wait_leader(TIMEOUT).unwrap().0 % 3 + 1;
     let endpoint = fixture.endpoints[slow as usize - 1];
     let other = fixture.endpoints[slow as usize % 3];
     let ask = |endpoint, line: &str| exchange(&mut connect(endpoint), format!("{line} HTTP/1.0\r\n\r\n"));
-    until("the node is fit", || ask(endpoint, "GET /readyz?strict=true").status == 200);
+    let says_slow = |endpoint| ask(endpoint, "GET /v1/rights").head.to_lowercase().contains("heliograph-slow: true");
+    until("the node is fit", || ask(endpoint, "GET /readyz?strict=true").status == 200 && !says_slow(endpoint));
 
     let begun = Instant::now();
     while !fixture.cluster.status(slow % 3 + 1).unwrap().slow.contains(&NodeId(slow)) {
@@ -83,6 +85,14 @@ fn only_the_strict_probe_refuses_a_slow_node() {
             std::thread::sleep(Duration::from_millis(20));
         }
     }
+    until("the gateway says so", || says_slow(endpoint));
+    let served_by = |routing| {
+        let nodes = vec![fixture.cluster.address(slow).client.clone()];
+        let options = Options { nodes, ..fixture.cluster.options(routing, TIMEOUT) };
+        Client::new(options).unwrap().status().unwrap().node
+    };
+    until("a client leaves", || served_by(Routing::Any) != NodeId(slow));
+    assert_eq!(served_by(Routing::Fixed), NodeId(slow));
     for line in ["GET /readyz?strict=true", "OPTIONS /readyz?strict=true"] {
         until(line, || {
             let answer = ask(endpoint, line);
@@ -92,7 +102,7 @@ fn only_the_strict_probe_refuses_a_slow_node() {
     for line in ["GET /readyz", "GET /readyz?strict=false", "GET /readyz?verbose", "OPTIONS /"] {
         until(line, || ask(endpoint, line).body == b"ready\n");
     }
-    until("another node is fit", || ask(other, "GET /readyz?strict=true").status == 200);
+    until("another node is fit", || ask(other, "GET /readyz?strict=true").status == 200 && !says_slow(other));
 }
 
 #[test]
