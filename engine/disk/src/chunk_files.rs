@@ -7,7 +7,7 @@
 //! - A completed write is durable.
 //! - The slot table of a closed file names every chunk in it. Those of an open file are found by reading all of it.
 //! - At most `IO_UNITS_MAX` reads and as many writes are under way on each drive; further ones wait in order. So reads
-//!   that never end hold up no write.
+//!   that never end hold up no write. All cores together also keep within the drive's `DriveQueue`.
 //! - A chunk file appears under its name only when it is complete: allocated, its header and slot table durable.
 //!
 //! Data blocks are not zeroed in advance, so the first write to each costs a journal commit. A start reads 128 bytes
@@ -41,6 +41,7 @@ use crate::chunk_file_header::{ChunkFileHeader, ChunkHeaderError};
 use crate::descriptors;
 use crate::dir::{DataDir, DataDirView, chunk_files_in, remove_unfinished, sync_dir};
 use crate::direct_io;
+use crate::drive_queue::{DriveQueue, DriveWork, QueueRoom};
 use crate::error::{DiskOutcome, from_glommio, is_device_fault, is_forbidden, outcome};
 use crate::file_reads;
 use crate::inventory;
@@ -48,7 +49,7 @@ use crate::machine;
 use crate::new_file::{self, FileSpec};
 use crate::open_files::OpenFiles;
 use crate::repair::{FileRepair, lengthen};
-use crate::semaphore::{Acquire, FairSemaphore};
+use crate::semaphore::{FairSemaphore, Permit};
 use crate::write_depth::WriteDepth;
 
 /// Maximum reads, or writes, under way: well below the 128 entries of io_uring, and enough for any disk of today.
@@ -56,7 +57,7 @@ const IO_UNITS_MAX: u64 = 32;
 /// Bytes of a slot table that are written at once.
 const TABLE_PIECE_BYTES: usize = 256 << 10;
 /// Bytes read at once when all of a file is read.
-const SCAN_PIECE_BYTES: usize = 1 << 20;
+pub(crate) const SCAN_PIECE_BYTES: usize = 1 << 20;
 /// Unreadable blocks of a file that may be skipped. With more, the file counts as unreadable, and is left as it is.
 pub(crate) const SKIPS_MAX: u32 = 1024;
 /// Least time between two messages about failed reads, which are tried again and again.
@@ -154,6 +155,7 @@ struct ChunkFilesInner {
     opening: BTreeMap<DriveId, FairSemaphore>, // one file at a time, so that many reads of it share a descriptor
     reading: BTreeMap<DriveId, FairSemaphore>,
     writing: BTreeMap<DriveId, FairSemaphore>,
+    queues: BTreeMap<DriveId, DriveQueue>,
     log_drive_depth: WriteDepth,
     last_error_logged: Cell<Option<Instant>>,
 }
@@ -221,6 +223,7 @@ impl ChunkFiles {
     /// Starts with no file known or open.
     #[must_use]
     pub fn new(dir: &DataDir, core: CoreId, pool: BufferPool) -> ChunkFiles {
+        let queues = dir.view().drives().map(|(drive, _)| (drive, dir.queue(drive))).collect();
         let dir = dir.view().clone();
         let budgets = |units| dir.drives().map(|(drive, _)| (drive, FairSemaphore::new(units))).collect();
         let [opening, reading, writing] = [1, IO_UNITS_MAX, IO_UNITS_MAX].map(budgets);
@@ -236,6 +239,7 @@ impl ChunkFiles {
             opening,
             reading,
             writing,
+            queues,
             log_drive_depth: WriteDepth::new(IO_UNITS_MAX),
             last_error_logged: Cell::default(),
         };
@@ -254,6 +258,7 @@ impl ChunkFiles {
         close(opened).await?;
         let path = self.path(file);
         let entry = inventory::entry_of_file(&self.inner.dir, self.inner.core, file);
+        let _room = self.inner.admit(file, DriveWork::FILE).await;
         new_file::blocking(move || {
             _ = std::fs::remove_file(entry);
             std::fs::remove_file(path)
@@ -280,7 +285,10 @@ impl ChunkFiles {
             spare: None,
             may_zero_slowly: &|_| false,
         };
-        match outcome(new_file::create(&path, new).await)? {
+        let room = inner.admit(file, DriveWork::FILE).await;
+        let created = new_file::create(&path, new).await;
+        drop(room);
+        match outcome(created)? {
             Ok(()) => {}
             Err(error) => return Ok(Err(error)),
         }
@@ -308,12 +316,12 @@ impl ChunkFiles {
         if let [(ChunkBytes::Whole(chunk), slot)] = chunks
             && let Some(in_place) = chunk.with_slot(slot)
         {
-            let _unit = self.inner.write_permit(extent.file).await;
+            let _unit = self.inner.write_permit(extent.file, in_place.len()).await;
             return direct_io::write_shared(&file, in_place, offset_of(extent)).await;
         }
         let mut joined = allocate_dma_buffer_global(blocks as usize * BLOCK_BYTES);
         join(chunks, &mut joined);
-        let _unit = self.inner.write_permit(extent.file).await;
+        let _unit = self.inner.write_permit(extent.file, joined.len()).await;
         direct_io::write(&file, joined, offset_of(extent)).await
     }
 
@@ -321,6 +329,7 @@ impl ChunkFiles {
     /// whether the file may be opened for writing.
     pub async fn allocate(&self, file: FileId, reserve_bytes: u64) -> io::Result<bool> {
         let path = self.path(file);
+        let _room = self.inner.admit(file, DriveWork::FILE).await;
         new_file::blocking(move || allocation::allocate_above_reserve(&path, FILE_BYTES, reserve_bytes)).await
     }
 
@@ -336,7 +345,7 @@ impl ChunkFiles {
         let opened = self.inner.file(file)?;
         for (number, piece) in table.chunks(TABLE_PIECE_BYTES).enumerate() {
             let buffer = direct_io::padded(piece);
-            let _unit = self.inner.write_permit(file).await;
+            let _unit = self.inner.write_permit(file, buffer.len()).await;
             direct_io::write(&opened, buffer, TABLE_OFFSET + (number * TABLE_PIECE_BYTES) as u64).await?;
         }
         let list = if is_list { Some(((table.len() / SLOT_BYTES) as u32, crc32fast::hash(table))) } else { None };
@@ -350,6 +359,7 @@ impl ChunkFiles {
         let opened = self.inner.file(header.file)?;
         // The header has its block to itself.
         let block = direct_io::padded(&header.encode()[..]);
+        let _room = self.inner.admit(header.file, DriveWork::Write(block.len())).await;
         direct_io::write(&opened, block, 0).await
     }
 
@@ -400,6 +410,12 @@ impl ChunkFiles {
             close(Some(file)).await?;
         }
         Ok(())
+    }
+
+    /// The limit on the requests of all cores to a drive.
+    #[must_use]
+    pub fn queue(&self, drive: DriveId) -> DriveQueue {
+        self.inner.queues[&drive].clone()
     }
 
     /// Where a file is.
@@ -472,8 +488,13 @@ async fn close(file: Option<Rc<DmaFile>>) -> io::Result<()> {
 
 impl ChunkFilesInner {
     /// Waits until the file's drive takes another write.
-    fn write_permit(&self, file: FileId) -> Acquire {
-        self.writing[&drive_of(file)].acquire(1)
+    async fn write_permit(&self, file: FileId, bytes: usize) -> (Permit, QueueRoom) {
+        let unit = self.writing[&drive_of(file)].acquire(1).await;
+        (unit, self.admit(file, DriveWork::Write(bytes)).await)
+    }
+
+    async fn admit(&self, file: FileId, work: DriveWork) -> QueueRoom {
+        self.queues[&drive_of(file)].admit(work).await
     }
 
     async fn read(&self, extent: Extent) -> io::Result<ReadResult> {
@@ -483,7 +504,9 @@ impl ChunkFilesInner {
             Some(file) => file,
             None => self.open_to_read(extent.file).await?,
         };
-        direct_io::read(&file, offset_of(extent), extent.blocks as usize * BLOCK_BYTES).await
+        let bytes = extent.blocks as usize * BLOCK_BYTES;
+        let _room = self.admit(extent.file, DriveWork::Read(bytes)).await;
+        direct_io::read(&file, offset_of(extent), bytes).await
     }
 
     async fn open_to_read(&self, file: FileId) -> io::Result<Rc<DmaFile>> {

@@ -17,8 +17,9 @@ use logic::io::events::{ChunkFileIndex, DriveId, DriveScanResult, FileId};
 use proto::ids::CoreId;
 
 use crate::allocation;
-use crate::chunk_files::{self, ChunkFiles, ChunkOpenError, FoundChunkFile, SKIPS_MAX, system_error};
+use crate::chunk_files::{self, ChunkFiles, ChunkOpenError, FoundChunkFile, SCAN_PIECE_BYTES, SKIPS_MAX, system_error};
 use crate::dir::{DataDir, chunk_files_in, core_dir_in};
+use crate::drive_queue::DriveWork;
 use crate::drives;
 use crate::error::is_no_space;
 use crate::inventory::{self, Inventory};
@@ -140,6 +141,7 @@ impl ChunkScan {
     /// Reads and syncs one of the `unread` files; `None` if the device fails, or the file is forbidden. With
     /// `skips_errors`, the chunks that begin in unreadable blocks are lost.
     pub fn read(&mut self, file: FileId, skips_errors: bool) -> Result<Option<FoundChunkFile>, ChunkOpenError> {
+        let _room = self.dir.queue(self.drive).admit_blocking(DriveWork::Read(SCAN_PIECE_BYTES));
         let view = self.dir.view();
         let loaded = chunk_files::load_file(view, self.core, file, if skips_errors { SKIPS_MAX } else { 0 });
         let found = match loaded {
@@ -161,6 +163,7 @@ impl ChunkScan {
         if self.write_error.is_some() {
             return Ok(());
         }
+        let _room = self.dir.queue(self.drive).admit_blocking(DriveWork::FILE);
         match ChunkFiles::repair(&self.dir, self.core, found) {
             Err(ChunkOpenError::System { error, .. }) if is_no_space(&error) => self.warn_of_space(found.file),
             mended => drop(keep_device_fault(&mut self.write_error, mended)?),

@@ -23,6 +23,7 @@
 //! - Once the directory is locked, only its owner and its group can reach the files.
 //! - Files named `*.new` are unfinished and hold nothing of value; they may be removed.
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
@@ -33,6 +34,7 @@ use logic::io::events::{DriveId, FileId, SegmentId, SnapshotFile};
 use proto::ids::{CoreId, LogIndex, NodeId};
 use proto::limits::{DRIVES_MAX, SECTOR_BYTES};
 
+use crate::drive_queue::DriveQueue;
 use crate::error::{is_device_fault, is_no_space};
 use crate::file_reads;
 
@@ -182,6 +184,7 @@ pub struct DataDir {
     view: DataDirView,
     // Held for their flocks: that of the directory, then those of its drives.
     locks: Vec<File>,
+    queues: BTreeMap<DriveId, DriveQueue>,
 }
 
 impl Drop for DataDir {
@@ -230,16 +233,20 @@ impl DataDir {
             None => make_parts(path, &ours)?,
         }
         let view = DataDirView { path: path.to_owned(), marker: ours };
-        Ok(DataDir { view, locks: vec![lock] })
+        // Further drives are not touched before they are attached.
+        let queues = DriveQueue::of_drives(view.drives().take(1));
+        Ok(DataDir { view, locks: vec![lock], queues })
     }
 
     /// Lists these drives in the marker, durably, and keeps their locks.
     pub(crate) fn set_drives(&mut self, drives: Vec<ListedDrive>, locks: Vec<File>) -> Result<(), DirError> {
         self.locks.extend(locks);
-        if self.view.marker.drives == drives {
+        let is_known = self.view.marker.drives == drives;
+        self.view.marker.drives = drives;
+        self.queues = DriveQueue::of_drives(self.view.drives());
+        if is_known {
             return Ok(());
         }
-        self.view.marker.drives = drives;
         self.view.marker.write(&self.view.path)
     }
 
@@ -279,6 +286,12 @@ impl DataDir {
             // Free. Dropping the file releases the lock at once.
             _ => None,
         }
+    }
+
+    /// The limit on the requests of all cores to a drive.
+    #[must_use]
+    pub fn queue(&self, drive: DriveId) -> DriveQueue {
+        self.queues.get(&drive).cloned().unwrap_or_default()
     }
 
     /// Read-only access to the directory's paths and contents.

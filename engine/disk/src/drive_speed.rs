@@ -17,6 +17,7 @@ use proto::selftest::SELF_TEST_FILE_BYTES;
 
 use crate::allocation::allocate;
 use crate::baseline::{AlignedBytes, Samples, write_durable};
+use crate::drive_queue::{DriveQueue, DriveWork};
 
 const FILE_NAME: &str = "self-test.new";
 /// The most chunks that are written at a time.
@@ -31,31 +32,32 @@ const IDLE_PAUSE: Duration = Duration::from_millis(2);
 #[derive(Debug)]
 pub struct TestFile {
     file: File,
+    queue: DriveQueue,
     waiter: Weak<()>,
 }
 
 impl TestFile {
     /// Takes `SELF_TEST_FILE_BYTES` on the filesystem of `drive`, until it is dropped. A measurement ends early when
     /// `waiter` is gone.
-    pub fn new(drive: &Path, waiter: Weak<()>) -> io::Result<TestFile> {
+    pub fn new(drive: &Path, queue: DriveQueue, waiter: Weak<()>) -> io::Result<TestFile> {
         let path = drive.join(FILE_NAME);
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600).custom_flags(libc::O_DIRECT | libc::O_NOFOLLOW);
         let file = options.open(&path)?;
         fs::remove_file(&path)?;
         allocate(&file, SELF_TEST_FILE_BYTES)?;
-        Ok(TestFile { file, waiter })
+        Ok(TestFile { file, queue, waiter })
     }
 
     /// Times lone writes of one block. As in the log, these blocks were written before.
     pub fn latency(&self, duration: Duration) -> io::Result<Samples> {
         let chunk = incompressible(CHUNK_BYTES_MAX);
-        write_durable(&self.file, chunk.bytes(), 0)?;
+        self.write(chunk.bytes(), 0)?;
         let end = Instant::now() + duration;
         let mut samples = Vec::new();
         for offset in (0..CHUNK_BYTES_MAX).step_by(BLOCK_BYTES).cycle() {
             let began = Instant::now();
-            write_durable(&self.file, &chunk.bytes()[offset..][..BLOCK_BYTES], offset as u64)?;
+            self.write(&chunk.bytes()[offset..][..BLOCK_BYTES], offset as u64)?;
             samples.push(began.elapsed());
             if began >= end || self.waiter.strong_count() == 0 {
                 break;
@@ -78,7 +80,7 @@ impl TestFile {
                 }
                 let offset = written.fetch_add(CHUNK_BYTES_MAX as u64, Ordering::Relaxed) % SELF_TEST_FILE_BYTES;
                 let write_began = Instant::now();
-                write_durable(&self.file, chunk.bytes(), offset)?;
+                self.write(chunk.bytes(), offset)?;
                 let known = depth.load(Ordering::Relaxed);
                 let next = if write_began.elapsed() > WRITE_TIME_MAX { known - 1 } else { known + 1 };
                 depth.store(next.clamp(1, DEPTH_MAX), Ordering::Relaxed);
@@ -91,6 +93,11 @@ impl TestFile {
             writers.into_iter().try_for_each(|writer| writer.join().expect("a write does not panic"))
         })?;
         Ok((written.into_inner() as f64 / began.elapsed().as_secs_f64()) as u64)
+    }
+
+    fn write(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        let _room = self.queue.admit_blocking(DriveWork::Write(bytes.len()));
+        write_durable(&self.file, bytes, offset)
     }
 }
 
@@ -117,7 +124,7 @@ mod tests {
     fn file_has_no_name_and_does_not_grow() {
         let dir = test_dir();
         let waiting = std::sync::Arc::new(());
-        let test = TestFile::new(dir.path(), std::sync::Arc::downgrade(&waiting)).unwrap();
+        let test = TestFile::new(dir.path(), DriveQueue::default(), std::sync::Arc::downgrade(&waiting)).unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
         assert!(test.latency(Duration::from_millis(10)).unwrap().percentile(50.0) > Duration::ZERO);
         assert!(test.bandwidth(Duration::from_millis(300)).unwrap() > 0);
@@ -127,7 +134,7 @@ mod tests {
     #[test]
     fn measurement_ends_with_its_waiter() {
         let dir = test_dir();
-        let test = TestFile::new(dir.path(), Weak::new()).unwrap();
+        let test = TestFile::new(dir.path(), DriveQueue::default(), Weak::new()).unwrap();
         assert_eq!(test.latency(Duration::from_secs(3600)).unwrap().ascending().len(), 1);
         assert_eq!(test.bandwidth(Duration::from_secs(3600)).unwrap(), 0);
     }

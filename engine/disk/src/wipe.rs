@@ -15,29 +15,33 @@ use proto::limits::BLOCK_BYTES;
 
 use crate::chunk_files::offset_of;
 use crate::direct_io::{self, join_all};
+use crate::drive_queue::{DriveQueue, DriveWork};
 use crate::error::from_glommio;
 
 /// Free blocks of one file that have, or may have, other bytes than zeros.
 #[derive(Debug)]
 pub struct DirtyBlocks {
     file: DmaFile,
+    queue: DriveQueue,
     extents: Vec<Extent>,
 }
 
 impl DirtyBlocks {
     /// Reads extents of the chunk file at `path`. Changes nothing. An unreadable extent counts as dirty.
-    pub async fn find(path: &Path, extents: &[Extent]) -> io::Result<DirtyBlocks> {
+    pub async fn find(path: &Path, queue: DriveQueue, extents: &[Extent]) -> io::Result<DirtyBlocks> {
         let file = direct_io::open(path, libc::O_DSYNC).await?;
         let found = RefCell::new(Vec::new());
         let read = async |&extent: &Extent| {
-            match direct_io::read(&file, offset_of(extent), extent.blocks as usize * BLOCK_BYTES).await {
+            let length = extent.blocks as usize * BLOCK_BYTES;
+            let _room = queue.admit(DriveWork::Read(length)).await;
+            match direct_io::read(&file, offset_of(extent), length).await {
                 Ok(bytes) => found.borrow_mut().extend(not_zero(extent, &bytes)),
                 Err(_) => found.borrow_mut().push(extent),
             }
             Ok(())
         };
         join_all(extents.iter().map(read).collect()).await?;
-        Ok(DirtyBlocks { file, extents: found.into_inner() })
+        Ok(DirtyBlocks { file, queue, extents: found.into_inner() })
     }
 
     /// Whether all blocks are zero already.
@@ -51,6 +55,7 @@ impl DirtyBlocks {
         let write = async |&extent: &Extent| {
             let mut zeros = allocate_dma_buffer_global(extent.blocks as usize * BLOCK_BYTES);
             zeros.as_bytes_mut().fill(0);
+            let _room = self.queue.admit(DriveWork::Write(zeros.len())).await;
             direct_io::write(&self.file, zeros, offset_of(extent)).await
         };
         let mut written = Ok(());
@@ -100,7 +105,7 @@ mod tests {
         file.write_all_at(&[7; BLOCK_BYTES], offset_of(extent(200, 1))).unwrap();
         file.sync_all().unwrap();
         executor::run("remains", async {
-            let dirty = DirtyBlocks::find(&path, &[extent(1, 199)]).await.unwrap();
+            let dirty = DirtyBlocks::find(&path, DriveQueue::default(), &[extent(1, 199)]).await.unwrap();
             assert_eq!(dirty.extents, [extent(1, 2), extent(99, 1)]);
             dirty.overwrite().await.unwrap();
         })

@@ -98,7 +98,7 @@ pub(crate) fn overwrite(core: &Rc<Core>, extents: Vec<Extent>, reserve_bytes: u6
 /// needs space, which must not come from the reserve.
 async fn find_dirty_blocks(core: &Core, extents: &[Extent], reserve_bytes: u64) -> io::Result<DirtyBlocks> {
     let file = extents[0].file;
-    let dirty = DirtyBlocks::find(&core.chunks.path(file), extents).await?;
+    let dirty = DirtyBlocks::find(&core.chunks.path(file), core.chunks.queue(drive_of(file)), extents).await?;
     let may_write = dirty.is_empty()
         || core.chunks.free_space(drive_of(file)).await?.free_bytes > reserve_bytes
         || core.chunks.allocate(file, reserve_bytes).await?;

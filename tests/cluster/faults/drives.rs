@@ -393,6 +393,41 @@ pub fn failed_drives(case: &mut Case) -> Result<(), Problem> {
     fixture.receive_all(case)
 }
 
+/// A further drive with a short queue hangs. The reads that would move its images do not fit into that queue.
+pub fn short_queues(case: &mut Case) -> Result<(), Problem> {
+    if let Some(reason) = crate::power::forbidden(case) {
+        case.outcome.not_run.push(format!("drives with short queues: {reason}"));
+        return Ok(());
+    }
+    let mut fixture = Fixture::new(case, "short", 1, false)?;
+    fixture.cluster.kill(1)?;
+    let queue = match fixture.volume().shorten_queue(16) {
+        Ok(queue) => queue,
+        Err(Problem(reason)) => {
+            case.outcome.not_run.push(format!("drives with short queues: {reason}"));
+            return Ok(());
+        }
+    };
+    fixture.start(&[])?;
+    // Enough images to fill that queue several times.
+    for _ in 0..6 {
+        fixture.send()?;
+    }
+    fixture.fill()?;
+    fixture.volume().drive().hold_flush();
+    let is_stuck = |it: &NodeCondition, _| it.failed_drives.iter().any(|drive| drive.is_retired) && it.stranded > 0;
+    let went_on = (0..3)
+        .try_for_each(|_| fixture.send())
+        .and_then(|()| fixture.wait("reads hang", is_stuck))
+        .and_then(|_| fixture.send());
+    fixture.volume().drive().release(); // A process cannot end before its writes do.
+    drop(queue);
+    went_on?;
+    fixture.wait_evacuated()?;
+    case.count("drive with a short queue that hung");
+    fixture.receive_all(case)
+}
+
 /// A node that never runs for `scrub_seconds` finds a wrong byte.
 pub fn scrub_restarts(case: &mut Case) -> Result<(), Problem> {
     let mut setup = case.setup(1, Vec::new());

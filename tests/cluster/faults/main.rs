@@ -89,7 +89,7 @@ struct Arguments {
 
 type Run = fn(&mut Case) -> Result<(), Problem>;
 
-const PARTS: [(&str, Run); 30] = [
+const PARTS: [(&str, Run); 31] = [
     ("kills", kills::kills),
     ("pauses", kills::pauses),
     ("partitions", partitions::partitions),
@@ -106,6 +106,7 @@ const PARTS: [(&str, Run); 30] = [
     ("late-reads", drives::late_reads),
     ("forbidden-files", drives::forbidden_files),
     ("failed-drives", drives::failed_drives),
+    ("short-queues", drives::short_queues),
     ("scrub-restarts", drives::scrub_restarts),
     ("filesystems", filesystems::filesystems),
     ("slow-receivers", clients::slow_receivers),

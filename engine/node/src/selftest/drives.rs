@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Duration;
 
+use disk::DriveQueue;
 use disk::drive_speed::TestFile;
 use disk::machine::free_bytes;
 
@@ -36,7 +37,8 @@ pub(super) async fn measure(core: &Core, duration: Duration) -> Result<Vec<Drive
         let takes_images = drive != DriveId(0) || !core.self_tests.drives_only;
         let own = path.to_owned();
         let waiter = Arc::downgrade(&waiting);
-        let test = move || measure_one(&own, needed, takes_images, duration, waiter);
+        let queue = core.chunks.queue(drive);
+        let test = move || measure_one(&own, queue, needed, takes_images, duration, waiter);
         threads.push(thread::Builder::new().name("self-test".to_owned()).spawn(test));
     }
     core.ticked.until_true(|| threads.iter().flatten().all(thread::JoinHandle::is_finished)).await;
@@ -51,6 +53,7 @@ pub(super) async fn measure(core: &Core, duration: Duration) -> Result<Vec<Drive
 /// Blocking.
 fn measure_one(
     drive: &Path,
+    queue: DriveQueue,
     needed: u64,
     takes_images: bool,
     duration: Duration,
@@ -59,7 +62,7 @@ fn measure_one(
     if free_bytes(drive)? < needed {
         return Err(io::ErrorKind::StorageFull.into());
     }
-    let file = TestFile::new(drive, waiter)?;
+    let file = TestFile::new(drive, queue, waiter)?;
     let latency = file.latency(duration.mul_f64(LATENCY_SHARE))?;
     Ok(DriveSpeed {
         path: drive.display().to_string(),

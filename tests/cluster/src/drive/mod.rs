@@ -32,7 +32,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 pub use device::Device;
-pub use volume::{Mounted, Volume};
+pub use volume::{Mounted, ShortQueue, Volume};
 
 /// Unit of the crash model.
 pub const SECTOR_BYTES: usize = 512;

@@ -33,6 +33,20 @@ impl Drop for Mounted {
     }
 }
 
+/// Restores the length of a loop device's queue, which would outlast the volume.
+#[derive(Debug)]
+pub struct ShortQueue {
+    setting: PathBuf,
+    former: String,
+}
+
+impl Drop for ShortQueue {
+    fn drop(&mut self) {
+        // It fails only if the device is gone.
+        let _ = fs::write(&self.setting, &self.former);
+    }
+}
+
 /// The filesystem, while it is mounted. Dropping it unmounts, whatever state the drive is in.
 #[derive(Debug)]
 pub struct Volume {
@@ -113,6 +127,14 @@ impl Volume {
         run("losetup", &["--direct-io=on", &self.loop_device])?;
         self.drive.lock().read_to_hold = Some(bytes.to_vec());
         Ok(())
+    }
+
+    /// Shortens the device's queue to this many requests, until the result is dropped.
+    pub fn shorten_queue(&self, requests: u32) -> Result<ShortQueue, Problem> {
+        let setting = PathBuf::from(self.loop_device.replace("/dev/", "/sys/block/")).join("queue/nr_requests");
+        let former = fs::read_to_string(&setting).map_err(problem(setting.display()))?;
+        fs::write(&setting, requests.to_string()).map_err(problem(setting.display()))?;
+        Ok(ShortQueue { setting, former })
     }
 
     /// Unmounts the filesystem, which nothing may use any more. This works without power, too.
