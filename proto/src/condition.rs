@@ -87,10 +87,13 @@ pub struct NodeCondition {
     pub is_flapping: bool,
     /// Whether it has yet to pass a read barrier, after its start or a long time without a leader.
     pub is_catching_up: bool,
-    /// Its clock, in milliseconds since 1970; 0 if it does not say.
+    /// The time that it uses, in milliseconds since 1970; 0 if it does not say.
     pub wall_ms: u64,
     /// How busy it is; `None` from a node that does not measure that.
     pub load: Option<Box<NodeLoad>>,
+    /// How far its machine's clock is ahead of the majority's; negative if it is behind. 0 if they agree, or it knows
+    /// of no majority.
+    pub clock_ahead_ms: i64,
 }
 
 /// What is left to repair, and how fast that goes.

@@ -367,6 +367,8 @@ pub enum PeerMessage {
         peak: u64,
         /// The most bytes a second that it has received from other nodes lately; also a hint.
         nodes_peak: u64,
+        /// Its clocks; `None` from a node that does not say.
+        clock: Option<ClockReading>,
     },
     /// A node that receives a snapshot asks for a page that its root lists.
     #[wire(kind = 0x0423, table = PageAsk)]
@@ -759,4 +761,14 @@ pub struct RaftEntry {
 pub struct CreditUpdate {
     /// Never falls.
     pub credit: u64,
+}
+
+/// A node's wall clocks when it answers a ping, in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = peer::ClockReading)]
+pub struct ClockReading {
+    /// That of its machine.
+    pub machine_ms: u64,
+    /// The time on which the voters agree; 0 if it knows none.
+    pub agreed_ms: u64,
 }

@@ -3,7 +3,7 @@
 //! | type | clock | resolution |
 //! |---|---|---|
 //! | [`Timestamp`] | the monotonic clock of one core or session | microseconds |
-//! | [`WallTime`] | the machine's wall clock | milliseconds |
+//! | [`WallTime`] | the machine's wall clock, or that of the cluster's majority | milliseconds |
 //! | [`LogTime`] | the clock of the replicated log | milliseconds |
 //!
 //! Unlike `Instant` and `SystemTime`, they are plain numbers, which a simulator can make. Their arithmetic saturates,
@@ -11,6 +11,9 @@
 
 use std::ops::{Add, AddAssign, Sub};
 use std::time::Duration;
+
+/// A machine's clock counts as right while it is this close to the time on which the voters agree.
+pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(2);
 
 /// The whole microseconds in `duration`, at most `u64::MAX`.
 #[inline]
@@ -95,6 +98,20 @@ instant! {
 instant! {
     /// An instant on a wall clock, since the Unix epoch. That clock may jump in either direction.
     WallTime: from_millis, as_millis, millis
+}
+
+impl WallTime {
+    /// This reading of a machine's clock, or the `agreed` time if they differ by more than [`CLOCK_TOLERANCE`].
+    #[inline]
+    #[must_use]
+    pub fn corrected_by(self, agreed: WallTime) -> WallTime {
+        if self.0.abs_diff(agreed.0) <= millis(CLOCK_TOLERANCE) { self } else { agreed }
+    }
+
+    /// The milliseconds by which this is later than `other`; negative if it is earlier.
+    pub fn millis_ahead_of(self, other: WallTime) -> i64 {
+        self.0.checked_signed_diff(other.0).unwrap_or(if self > other { i64::MAX } else { i64::MIN })
+    }
 }
 
 instant! {

@@ -13,7 +13,7 @@ use proto::peer::{Lane, LeaderReply, LeaderRequest, PeerMessage};
 use proto::refusal::Refusal;
 use proto::request_class::RequestKind;
 use proto::ring::Member;
-use proto::time::{Timestamp, micros};
+use proto::time::{Timestamp, WallTime, micros};
 
 use crate::group::Group;
 use crate::group::consensus::{RaftManager, RaftStatus};
@@ -161,6 +161,11 @@ impl Shard {
         self.view.leader
     }
 
+    /// The time on which the voters' clocks agree, if this core knows it.
+    pub fn agreed_time(&self, now: Timestamp) -> Option<WallTime> {
+        self.view.time.agreed_at(now)
+    }
+
     /// What this core has done since its start.
     pub fn counts(&self) -> &NodeCounters {
         &self.counts
@@ -246,7 +251,8 @@ impl Shard {
             older = Some(std::mem::replace(&mut self.view, Arc::clone(view)));
         }
         let mut cx = Context {
-            now,
+            now: Now { wall: self.view.time.correct(now.wall, now.mono), ..now },
+            machine_now: now,
             me: self.me,
             view: &self.view,
             lanes: &mut self.lanes,
@@ -789,6 +795,8 @@ impl ShardStages {
         if !Arc::ptr_eq(&cx.view.grants, &older.grants) || !Arc::ptr_eq(&cx.view.revoking, &older.revoking) {
             self.clients.recheck_grants(cx);
             cx.out.push(Effect::Revoked { keys: cx.view.revoked() });
+        } else if cx.view.time != older.time {
+            self.clients.recheck_grants(cx);
         }
         if cx.view.ring.epoch() != older.ring.epoch() {
             let changed = cx.view.ring.changed_since(&older.ring);

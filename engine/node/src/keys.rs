@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use heliograph::health::AUTHORITY_DAYS;
-use heliograph::{Credentials, KeyError, read_key_file};
+use heliograph::{Credentials, KeyError, clock, read_key_file};
 use ring::digest::{SHA256, digest};
 use transport::{AcceptedConnection, TlsConfigs, TlsKeys, with_timeout};
 
@@ -78,7 +78,7 @@ impl KeyFile {
     /// Warns once a day that the key expires soon, or has expired.
     fn warn(&mut self) {
         let Some(expires_at) = self.expires_at else { return };
-        let left = expires_at.duration_since(SystemTime::now()).unwrap_or_default();
+        let left = expires_at.duration_since(clock::now()).unwrap_or_default();
         let has_expired = left.is_zero();
         let is_due = self
             .last_warning
@@ -192,7 +192,7 @@ fn parse(node: NodeId, text: &str) -> Result<(TlsConfigs, Option<SystemTime>), K
         return Err(KeyFileError::OtherNode { node });
     };
     let authority_expiry = credentials.authorities().iter().filter_map(|authority| expiry_of(authority)).min();
-    let warn_from = SystemTime::now() + Duration::from_secs(AUTHORITY_DAYS.unsigned_abs() * 86_400);
+    let warn_from = clock::now() + Duration::from_secs(AUTHORITY_DAYS.unsigned_abs() * 86_400);
     if authority_expiry.is_some_and(|expires_at| expires_at < warn_from) {
         tracing::warn!("the certificate authority expires soon, or has expired: see `helio status`");
     }

@@ -48,6 +48,8 @@
 #[warn(missing_docs)]
 pub mod administering;
 #[doc(hidden)]
+pub mod clock;
+#[doc(hidden)]
 #[warn(missing_docs)]
 pub mod connecting;
 #[doc(hidden)]

@@ -14,7 +14,6 @@ mod upload;
 mod upload_spec;
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequestParts, Request, State};
@@ -478,5 +477,5 @@ fn ended(method: &Method) -> Problem {
 }
 
 fn expiry() -> [(&'static str, String); 1] {
-    [("upload-expires", httpdate::fmt_http_date(SystemTime::now() + RESUMABLE_IDLE))]
+    [("upload-expires", httpdate::fmt_http_date(heliograph::clock::now() + RESUMABLE_IDLE))]
 }

@@ -12593,6 +12593,7 @@ impl<'a> Condition<'a> {
   pub const VT_CATCHING_UP: ::flatbuffers::VOffsetT = 60;
   pub const VT_WALL_MS: ::flatbuffers::VOffsetT = 62;
   pub const VT_LOAD: ::flatbuffers::VOffsetT = 64;
+  pub const VT_CLOCK_AHEAD_MS: ::flatbuffers::VOffsetT = 66;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -12604,6 +12605,7 @@ impl<'a> Condition<'a> {
     args: &'args ConditionArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Condition<'bldr>> {
     let mut builder = ConditionBuilder::new(_fbb);
+    builder.add_clock_ahead_ms(args.clock_ahead_ms);
     builder.add_wall_ms(args.wall_ms);
     builder.add_frames(args.frames);
     builder.add_stalled_relays(args.stalled_relays);
@@ -12856,6 +12858,13 @@ impl<'a> Condition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Load>>(Condition::VT_LOAD, None)}
   }
+  #[inline]
+  pub fn clock_ahead_ms(&self) -> i64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i64>(Condition::VT_CLOCK_AHEAD_MS, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Condition<'_> {
@@ -12895,6 +12904,7 @@ impl ::flatbuffers::Verifiable for Condition<'_> {
      .visit_field::<bool>("catching_up", Self::VT_CATCHING_UP, false)?
      .visit_field::<u64>("wall_ms", Self::VT_WALL_MS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<Load>>("load", Self::VT_LOAD, false)?
+     .visit_field::<i64>("clock_ahead_ms", Self::VT_CLOCK_AHEAD_MS, false)?
      .finish();
     Ok(())
   }
@@ -12931,6 +12941,7 @@ pub struct ConditionArgs<'a> {
     pub catching_up: bool,
     pub wall_ms: u64,
     pub load: Option<::flatbuffers::WIPOffset<Load<'a>>>,
+    pub clock_ahead_ms: i64,
 }
 impl<'a> Default for ConditionArgs<'a> {
   #[inline]
@@ -12967,6 +12978,7 @@ impl<'a> Default for ConditionArgs<'a> {
       catching_up: false,
       wall_ms: 0,
       load: None,
+      clock_ahead_ms: 0,
     }
   }
 }
@@ -13101,6 +13113,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConditionBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Load>>(Condition::VT_LOAD, load);
   }
   #[inline]
+  pub fn add_clock_ahead_ms(&mut self, clock_ahead_ms: i64) {
+    self.fbb_.push_slot::<i64>(Condition::VT_CLOCK_AHEAD_MS, clock_ahead_ms, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ConditionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ConditionBuilder {
@@ -13153,6 +13169,7 @@ impl ::core::fmt::Debug for Condition<'_> {
       ds.field("catching_up", &self.catching_up());
       ds.field("wall_ms", &self.wall_ms());
       ds.field("load", &self.load());
+      ds.field("clock_ahead_ms", &self.clock_ahead_ms());
       ds.finish()
   }
 }

@@ -11502,6 +11502,119 @@ impl ::core::fmt::Debug for Ping<'_> {
       ds.finish()
   }
 }
+pub enum ClockReadingOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct ClockReading<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for ClockReading<'a> {
+  type Inner = ClockReading<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> ClockReading<'a> {
+  pub const VT_MACHINE_MS: ::flatbuffers::VOffsetT = 4;
+  pub const VT_AGREED_MS: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    ClockReading { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ClockReadingArgs
+  ) -> ::flatbuffers::WIPOffset<ClockReading<'bldr>> {
+    let mut builder = ClockReadingBuilder::new(_fbb);
+    builder.add_agreed_ms(args.agreed_ms);
+    builder.add_machine_ms(args.machine_ms);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn machine_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(ClockReading::VT_MACHINE_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn agreed_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(ClockReading::VT_AGREED_MS, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for ClockReading<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("machine_ms", Self::VT_MACHINE_MS, false)?
+     .visit_field::<u64>("agreed_ms", Self::VT_AGREED_MS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ClockReadingArgs {
+    pub machine_ms: u64,
+    pub agreed_ms: u64,
+}
+impl<'a> Default for ClockReadingArgs {
+  #[inline]
+  fn default() -> Self {
+    ClockReadingArgs {
+      machine_ms: 0,
+      agreed_ms: 0,
+    }
+  }
+}
+
+pub struct ClockReadingBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ClockReadingBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_machine_ms(&mut self, machine_ms: u64) {
+    self.fbb_.push_slot::<u64>(ClockReading::VT_MACHINE_MS, machine_ms, 0);
+  }
+  #[inline]
+  pub fn add_agreed_ms(&mut self, agreed_ms: u64) {
+    self.fbb_.push_slot::<u64>(ClockReading::VT_AGREED_MS, agreed_ms, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ClockReadingBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ClockReadingBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<ClockReading<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for ClockReading<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("ClockReading");
+      ds.field("machine_ms", &self.machine_ms());
+      ds.field("agreed_ms", &self.agreed_ms());
+      ds.finish()
+  }
+}
 pub enum PongOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -11521,6 +11634,7 @@ impl<'a> Pong<'a> {
   pub const VT_REACHED: ::flatbuffers::VOffsetT = 4;
   pub const VT_PEAK: ::flatbuffers::VOffsetT = 6;
   pub const VT_NODES_PEAK: ::flatbuffers::VOffsetT = 8;
+  pub const VT_CLOCK: ::flatbuffers::VOffsetT = 10;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -11534,6 +11648,7 @@ impl<'a> Pong<'a> {
     let mut builder = PongBuilder::new(_fbb);
     builder.add_nodes_peak(args.nodes_peak);
     builder.add_peak(args.peak);
+    if let Some(x) = args.clock { builder.add_clock(x); }
     if let Some(x) = args.reached { builder.add_reached(x); }
     builder.finish()
   }
@@ -11560,6 +11675,13 @@ impl<'a> Pong<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Pong::VT_NODES_PEAK, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn clock(&self) -> Option<ClockReading<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<ClockReading>>(Pong::VT_CLOCK, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Pong<'_> {
@@ -11571,6 +11693,7 @@ impl ::flatbuffers::Verifiable for Pong<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("reached", Self::VT_REACHED, true)?
      .visit_field::<u64>("peak", Self::VT_PEAK, false)?
      .visit_field::<u64>("nodes_peak", Self::VT_NODES_PEAK, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<ClockReading>>("clock", Self::VT_CLOCK, false)?
      .finish();
     Ok(())
   }
@@ -11579,6 +11702,7 @@ pub struct PongArgs<'a> {
     pub reached: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
     pub peak: u64,
     pub nodes_peak: u64,
+    pub clock: Option<::flatbuffers::WIPOffset<ClockReading<'a>>>,
 }
 impl<'a> Default for PongArgs<'a> {
   #[inline]
@@ -11587,6 +11711,7 @@ impl<'a> Default for PongArgs<'a> {
       reached: None, // required field
       peak: 0,
       nodes_peak: 0,
+      clock: None,
     }
   }
 }
@@ -11607,6 +11732,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PongBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_nodes_peak(&mut self, nodes_peak: u64) {
     self.fbb_.push_slot::<u64>(Pong::VT_NODES_PEAK, nodes_peak, 0);
+  }
+  #[inline]
+  pub fn add_clock(&mut self, clock: ::flatbuffers::WIPOffset<ClockReading<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<ClockReading>>(Pong::VT_CLOCK, clock);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PongBuilder<'a, 'b, A> {
@@ -11630,6 +11759,7 @@ impl ::core::fmt::Debug for Pong<'_> {
       ds.field("reached", &self.reached());
       ds.field("peak", &self.peak());
       ds.field("nodes_peak", &self.nodes_peak());
+      ds.field("clock", &self.clock());
       ds.finish()
   }
 }

@@ -34,12 +34,21 @@ pub struct Fixture {
 impl Fixture {
     /// Three nodes, ready.
     pub fn make(settings: &[&str]) -> Result<Fixture, Problem> {
+        let mut setup = Setup::shaped(HELIO);
+        setup.settings.extend(settings.iter().map(|line| (*line).to_owned()));
+        Fixture::with_cluster(setup, Cluster::start)
+    }
+
+    /// Three nodes that do not run yet.
+    pub fn prepare(setup: Setup) -> Result<Fixture, Problem> {
+        Fixture::with_cluster(setup, Cluster::prepare)
+    }
+
+    fn with_cluster(setup: Setup, make: fn(Setup) -> Result<Cluster, Problem>) -> Result<Fixture, Problem> {
         let keys = folder()?;
         helio(&["keys", "init", "--nodes", "3", "--dir", text(keys.path())])?;
-        let mut setup = Setup { nodes: 3, ..Setup::shaped(HELIO) };
-        setup.settings.extend(settings.iter().map(|line| (*line).to_owned()));
-        setup.keys = Some(keys.path().to_owned());
-        Ok(Fixture { cluster: Cluster::start(setup)?, keys })
+        let cluster = make(Setup { nodes: 3, keys: Some(keys.path().to_owned()), ..setup })?;
+        Ok(Fixture { cluster, keys })
     }
 
     /// A file in the folder of the keys.

@@ -10,6 +10,7 @@
 mod admission;
 mod attacks;
 mod capture;
+mod clocks;
 mod confined;
 mod deleting;
 mod files;
@@ -38,7 +39,7 @@ use cluster::runner::{Completion, Runner, trial};
 
 fn main() -> ExitCode {
     type Part = fn(bool) -> Result<String, Problem>;
-    let parts: [(&str, Part, bool); 21] = [
+    let parts: [(&str, Part, bool); 22] = [
         ("admission", admission::run, false),
         ("rights", rights::run, false),
         ("restricted", restricted::run, false),
@@ -49,6 +50,7 @@ fn main() -> ExitCode {
         ("history", history::run, false),
         ("routes", routes::run, false),
         ("signing_in", signing_in::run, false),
+        ("clocks", clocks::run, false),
         ("undoing", undoing::run, false),
         ("outages", outages::run, false),
         ("confined", confined::run, false),

@@ -43,6 +43,6 @@ pub(super) fn peer_messages() -> [PeerMessage; 4] {
         PeerMessage::Compare(query),
         PeerMessage::Compare(answer),
         PeerMessage::Ping { unreached: vec![NodeId(2), NodeId(3)] },
-        PeerMessage::Pong { reached: vec![NodeId(3)], peak: 0, nodes_peak: 0 },
+        PeerMessage::Pong { reached: vec![NodeId(3)], peak: 0, nodes_peak: 0, clock: None },
     ]
 }

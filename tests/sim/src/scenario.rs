@@ -534,7 +534,10 @@ impl Run {
             Fault::ClockJump => {
                 let most = if self.fault_random.chance(10) { CLOCK_JUMP_MS_MAX } else { HOUR_MS };
                 let ms = self.fault_random.within(0, HOUR_MS + most).cast_signed() - HOUR_MS.cast_signed();
-                self.world.jump(node, ms);
+                // The majority overrules a single clock, so half of the jumps move all of them.
+                for node in if ms % 2 == 0 { self.world.nodes() } else { vec![node] } {
+                    self.world.jump(node, ms);
+                }
             }
             Fault::ClockSkew => {
                 let ppm = self.fault_random.within(0, 200_000).cast_signed() - 100_000;

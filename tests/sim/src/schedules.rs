@@ -3,6 +3,7 @@
 pub(crate) mod activity;
 pub(crate) mod backlog;
 pub(crate) mod bundles;
+pub(crate) mod clocks;
 pub(crate) mod corruption;
 pub mod cuts;
 pub(crate) mod drives;

@@ -49,6 +49,13 @@ fn node_whose_network_flaps_is_avoided() {
 }
 
 #[test]
+fn wrong_clock_is_overruled_and_named() {
+    for (seed, nodes, leads, days) in [(1, 3, false, 120), (2, 3, true, 120), (3, 5, false, -120), (4, 5, true, -120)] {
+        Run::new(WorldPlan { cores: 2, ..WorldPlan::quiet(seed, nodes) }).one_clock_is_wrong(leads, days);
+    }
+}
+
+#[test]
 fn forgotten_connections_are_replaced() {
     run(1).node_is_half_broken(Defect::Forgotten, false);
     run(2).node_is_half_broken(Defect::ForgottenData, false);

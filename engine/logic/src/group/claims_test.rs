@@ -14,6 +14,7 @@ fn walk_never_claims_what_was_freed_since_it_began() {
     let mut feed = PoolFeed::of(false, Rules::default()).with(9);
     let mut cx = Context {
         now: Now::default(),
+        machine_now: Now::default(),
         me: Default::default(),
         view: &Arc::default(),
         lanes: &mut Default::default(),

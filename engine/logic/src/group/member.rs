@@ -35,6 +35,7 @@ use crate::group::leader::answers::refuse_all;
 use crate::group::leader::{LeaderDuties, may_propose};
 use crate::group::membership::capacity::CapacityReporter;
 use crate::group::membership::catch_up::CatchUp;
+use crate::group::membership::clocks::{ClockVoters, Clocks};
 use crate::group::membership::copy_sampler::{CopiesQuery, CopySampler};
 use crate::group::membership::identity::{Membership, NodeIdentity};
 use crate::group::membership::lags::LagReporter;
@@ -82,6 +83,7 @@ pub(super) struct GroupMember {
     pub capacity_reporter: CapacityReporter,
     pub copy_sampler: CopySampler,
     pub reachability: Reachability,
+    clocks: Clocks,
     pub divergence: DivergenceGuard,
     /// When this node last had contact with a leader, or began to run.
     leader_contact_at: Option<Timestamp>,
@@ -133,6 +135,7 @@ impl GroupMember {
             capacity_reporter: CapacityReporter::default(),
             copy_sampler: CopySampler::default(),
             reachability: Reachability::default(),
+            clocks: Clocks::default(),
             divergence: DivergenceGuard::default(),
             leader_contact_at: None,
             log_exhausted_since: None,
@@ -255,9 +258,12 @@ impl GroupMember {
                     unreached,
                     manager.can_lead(),
                     self.lag_reporter.network_port.peaks(),
+                    self.clocks.reading(cx.machine_now),
                 );
             }
-            PeerMessage::Pong { reached, peak, nodes_peak } => {
+            PeerMessage::Pong { reached, peak, nodes_peak, clock } => {
+                let voters = ClockVoters::new(cx, manager.voters());
+                self.clocks.on_reading(voters, from.node, clock.unwrap_or_default(), cx.now.mono);
                 self.lag_reporter.network_port.on_peaks(from.node, PeakRates { all: peak, from_nodes: nodes_peak });
                 if reachability.on_pong(from.node, &reached, cx.now.mono) && !Mutant::CutLeaderStays.is_planted() {
                     manager.transfer_to(from.node);
@@ -348,6 +354,9 @@ impl GroupMember {
     pub fn on_tick(&mut self, cx: &mut Context<'_>, last_heard: &LastHeard) {
         self.gate.on_tick(cx, &self.state);
         self.audit_logger.on_tick(self.state.audit_trail(), cx.now.mono);
+        for node in self.clocks.on_tick(ClockVoters::new(cx, self.manager.voters()), cx.machine_now) {
+            self.reachability.start_pinging(node);
+        }
         self.reachability.on_tick(cx, &self.state);
         self.divergence.on_tick(cx, &self.state, self.manager.voters());
         if cx.view.has_leader || self.leader_contact_at.is_none() {
@@ -814,7 +823,9 @@ impl GroupMember {
             && self.log_exhausted_since.is_some_and(|since| cx.now.mono >= since + ISOLATED_AFTER);
         let is_isolated = is_leaderless && !unreached.is_empty() || unreached.contains(&leader) || is_left_behind;
         let log_growth_bytes = self.snapshots.growth_bytes(&self.state, self.manager.log(), config);
+        let time = self.clocks.time(cx.now.mono, has_leader);
         let is_known = known.ring.epoch() == self.state.ring().epoch()
+            && known.time == time
             && (known.leader, known.has_leader, known.log_growth_bytes) == (leader, has_leader, log_growth_bytes)
             && (known.copies, known.image_bytes_max)
                 == (self.state.cluster().copies(), self.state.cluster().image_bytes_max())
@@ -850,6 +861,7 @@ impl GroupMember {
             is_isolated,
             log_growth_bytes,
             links: Arc::clone(self.state.links().all()),
+            time,
             grants: Arc::clone(self.state.keys().grants()),
             restrictions: Arc::clone(self.state.keys().restrictions()),
             capacities: Arc::clone(self.state.cluster().capacities()),

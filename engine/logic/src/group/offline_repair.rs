@@ -70,6 +70,7 @@ impl OfflineRepair {
         let mut tickets = Tickets::default();
         let mut cx = Context {
             now: Now::default(),
+            machine_now: Now::default(),
             me: self.me,
             view: &view,
             lanes: &mut Lanes::default(),

@@ -47,6 +47,7 @@ fn intent(sequence: u64) -> Intent {
 fn with_ingest(act: impl FnOnce(&mut IntentBatcher, &mut Context<'_>)) {
     let mut cx = Context {
         now: Now::default(),
+        machine_now: Now::default(),
         me: ME,
         view: &Arc::default(),
         lanes: &mut Default::default(),

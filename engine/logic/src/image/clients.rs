@@ -21,7 +21,9 @@ use proto::versions::{Version, VersionReport, mismatch};
 use crate::image::quotas::{QuotaOwner, Quotas};
 use crate::image::redaction::redacted;
 use crate::image::refusals::{NO_LEADER_TEXT, RecentRefusals};
-use crate::image::rights::{check_restrictions, check_right, grant_of, key_of, redact_status, visible_status};
+use crate::image::rights::{
+    awaits_time, check_restrictions, check_right, grant_of, key_of, redact_status, visible_status,
+};
 use crate::image::unknown_keys::UnknownKeys;
 use crate::io::context::Context;
 use crate::io::events::{Caller, ConnId, CoreNote};
@@ -100,6 +102,9 @@ impl ClientStage {
         }
         if let Some(why) = cx.view.why_not_ready() {
             return cx.disconnect(conn, Refusal::NotReady, why);
+        }
+        if awaits_time(&cx.view.grants, caller, cx.view.time) {
+            return cx.disconnect(conn, Refusal::NotReady, KEY_UNVERIFIED_TEXT);
         }
         let key = key_of(caller);
         let restrictions = restrictions_of(cx, caller);
@@ -183,7 +188,8 @@ impl ClientStage {
     /// Core 0 has caught up. Waiting clients whom `grants` admit are welcomed with the view that has them.
     pub fn on_grants(&mut self, cx: &mut Context<'_>, round: u64, grants: &GrantMap) {
         let now = cx.now;
-        let why = |caller| grant_of(grants, caller, now).err();
+        let time = cx.view.time;
+        let why = |caller| if awaits_time(grants, caller, time) { None } else { grant_of(grants, caller, now).err() };
         let refused = self.unknown_keys.take(|pending| pending.is_answered_by(round) && why(pending.caller).is_some());
         for (conn, pending) in refused {
             self.reject_handshake(cx, conn, Refusal::NotPermitted, why(pending.caller).expect("it was taken for that"));
@@ -314,6 +320,9 @@ impl ClientStage {
         // Not for good: the client may have a new key file by now. If not, its next hello is refused.
         for (&conn, client) in &self.conns {
             match grant_of(&cx.view.grants, client.caller, cx.now) {
+                _ if awaits_time(&cx.view.grants, client.caller, cx.view.time) => {
+                    cx.disconnect(conn, Refusal::NotReady, KEY_UNVERIFIED_TEXT);
+                }
                 Ok(grant) if grant == client.grant && restrictions_of(cx, client.caller) == client.restrictions => {}
                 Ok(_) => cx.disconnect(conn, Refusal::NotReady, "the rights of this key have changed; connect again"),
                 Err(_) if Mutant::RevokedStaysConnected.is_planted() => {}

@@ -10,6 +10,7 @@ use proto::key_restrictions::KeyRestrictions;
 use proto::remedies;
 use proto::request_class::{RequestClass, RequestKind, Right};
 
+use crate::io::cluster_time::ClusterTime;
 use crate::io::events::{Caller, Now};
 use crate::io::view::GrantMap;
 
@@ -35,6 +36,12 @@ pub(crate) fn grant_of(grants: &GrantMap, caller: Caller, now: Now) -> Result<Op
         (None, Caller::Node(_)) => Ok(Some(Arc::default())),
         (None, _) => Err(remedies::KEY_UNKNOWN),
     }
+}
+
+/// Whether a caller's key has an end, and this node cannot tell yet if that has passed.
+pub(crate) fn awaits_time(grants: &GrantMap, caller: Caller, time: ClusterTime) -> bool {
+    let grant = key_of(caller).and_then(|key| grants.get(&key));
+    time == ClusterTime::Pending && grant.is_some_and(|grant| grant.until_ms > 0 && !grant.is_revoked())
 }
 
 /// Why a key lacks a right; `None` if it has it.

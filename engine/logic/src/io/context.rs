@@ -19,7 +19,10 @@ use crate::io::requests::LeaderRequests;
 
 /// The context of one step.
 pub(crate) struct Context<'a> {
+    /// Its wall clock is that of the cluster's majority.
     pub now: Now,
+    /// The same moment by the machine's wall clock, which may be wrong.
+    pub machine_now: Now,
     pub me: CoreAddress,
     pub view: &'a Arc<View>,
     pub lanes: &'a mut Lanes,

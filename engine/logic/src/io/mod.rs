@@ -7,6 +7,7 @@
 //! | `advice` | remedies and ignored options, which the node words for the operator |
 //! | `context` | time, place and view, given to every step |
 //! | `view` | what core 0 tells the other cores |
+//! | `cluster_time` | the wall clock of the majority, which replaces a wrong one |
 //! | `requests` | asks the leader until it answers, and says what the answer means |
 //! | `replies` | where the reply to a request goes, and why a request is refused |
 //! | `lanes` | whether a late answer is queued or lost, and which nodes are avoided |
@@ -24,6 +25,7 @@
 
 pub mod advice;
 pub(crate) mod bookmark;
+pub mod cluster_time;
 pub(crate) mod context;
 pub mod discards;
 pub mod events;

@@ -14,6 +14,8 @@ use proto::ring::{Member, Ring, first_serving_core};
 use proto::routes::Route;
 use proto::versions::Version;
 
+use crate::io::cluster_time::ClusterTime;
+
 /// The routes, by name.
 pub type RouteMap = BTreeMap<String, Arc<Route>>;
 /// What each key allows.
@@ -58,6 +60,8 @@ pub struct View {
     pub links: Arc<Vec<Link>>,
     /// The routes, by which images are placed.
     pub routes: Arc<RouteMap>,
+    /// The wall clock by which keys expire.
+    pub time: ClusterTime,
     /// What keys allow.
     pub grants: Arc<GrantMap>,
     /// Which keys are restricted or derived.

@@ -76,6 +76,9 @@ fn turn(
         }
         if matches!(input, Input::Tick) {
             core.meter.on_tick(&shard.queues(), shard.counts());
+            if core.me.core == CoreId(0) {
+                heliograph::clock::set_agreed(shard.agreed_time(core.clock.mono()));
+            }
         }
         shard.step(now, input.split_bundle(|whole, lengths| core.buffers.split(whole, lengths)), effects);
         yields = matches!(effects.last(), Some(Effect::Yield));

@@ -28,6 +28,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::version::TLS13;
 use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 
+use crate::clock::{self, TlsClock};
 use crate::files::text_file;
 
 /// Bytes of a client's token.
@@ -176,8 +177,9 @@ impl Credentials {
     /// The TLS configuration for connections to nodes.
     pub fn client_config(&self) -> Result<Arc<ClientConfig>, KeyError> {
         let roots = self.roots()?;
-        let builder =
-            ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]).map_err(malformed)?;
+        let builder = ClientConfig::builder_with_details(provider(), Arc::new(TlsClock))
+            .with_protocol_versions(&[&TLS13])
+            .map_err(malformed)?;
         let builder = builder.with_root_certificates(roots);
         let config = match &self.identity {
             Some((certificate, private)) => {
@@ -193,7 +195,7 @@ impl Credentials {
         let Some((certificate, private)) = &self.identity else {
             return Err(KeyError::WrongKind);
         };
-        let mut config = ServerConfig::builder_with_provider(provider())
+        let mut config = ServerConfig::builder_with_details(provider(), Arc::new(TlsClock))
             .with_protocol_versions(&[&TLS13])
             .map_err(malformed)?
             .with_client_cert_verifier(self.verifier()?)
@@ -208,7 +210,9 @@ impl Credentials {
         let certificate = self.certificate()?;
         let verifier = self.verifier();
         let error = match verifier {
-            Ok(verifier) => verifier.verify_client_cert(certificate, &[], UnixTime::now()).err()?,
+            Ok(verifier) => {
+                verifier.verify_client_cert(certificate, &[], UnixTime::since_unix_epoch(clock::since_epoch())).err()?
+            }
             Err(error) => return Some(error.to_string()),
         };
         let hours = |from: UnixTime, to: UnixTime| to.as_secs().saturating_sub(from.as_secs()).div_ceil(3600);

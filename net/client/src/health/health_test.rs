@@ -279,6 +279,21 @@ fn node_that_catches_up_is_behind_whatever_its_old_state_says() {
 }
 
 #[test]
+fn clock_that_is_a_minute_off_is_named() {
+    let answers = |ms: i64| with(cluster(2, "v v v"), &[2], |it| it.clock_ahead_ms = ms);
+    check(&answers(59_999), "healthy | 1 | 1 2 3");
+    check(&answers(-60_000), "degraded wrong_clock:2 | 1 | 1 2 3");
+    for (ms, text) in
+        [(-60_000, "1 minute behind"), (7_199_000, "2 hours ahead of"), (10_367_999_000, "120 days ahead of")]
+    {
+        assert_eq!(
+            Health::from_reports(&answers(ms)).troubles[0].reason(),
+            format!("the clock of n2 is {text} the majority's")
+        );
+    }
+}
+
+#[test]
 fn lost_large_packets_are_blamed_on_the_node_in_the_most_pairs() {
     let answers = with(cluster(2, "v v v"), &[2, 3], |it| it.small_packets = vec![NodeId(1)]);
     check(&answers, "degraded small_packets:1 | 1 | 1 2 3");

@@ -4,7 +4,7 @@ use proto::capacity::MemoryUsage;
 use proto::condition::FailedDrive;
 use proto::ids::NodeId;
 
-use super::wording::{counted, node_list};
+use super::wording::{counted, node_list, rough_time};
 
 /// The health of a cluster, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -317,6 +317,14 @@ pub enum HealthIssue {
         /// Whether the two clusters disagree about what was sent, which only a reset ends.
         needs_reset: bool,
     },
+    /// The clock of a node's machine is a minute or more off. The node uses the time of the majority instead.
+    #[non_exhaustive]
+    WrongClock {
+        /// The node.
+        node: NodeId,
+        /// How far its clock is ahead; negative if it is behind.
+        seconds_ahead: i64,
+    },
     /// A node's key expires within 30 days.
     #[non_exhaustive]
     KeyExpires {
@@ -392,6 +400,7 @@ impl HealthIssue {
             Self::SmallPackets { .. } => "small_packets",
             Self::LateScrub { .. } => "late_scrub",
             Self::LinkFails { .. } => "link_fails",
+            Self::WrongClock { .. } => "wrong_clock",
             Self::KeyExpires { .. } => "key_expires",
         }
     }
@@ -423,6 +432,7 @@ impl HealthIssue {
             | Self::Slow { node, .. }
             | Self::SmallPackets { node, .. }
             | Self::LateScrub { node, .. }
+            | Self::WrongClock { node, .. }
             | Self::KeyExpires { node, .. } => Some(*node),
             _ => None,
         }
@@ -511,6 +521,13 @@ impl HealthIssue {
             }
             Self::LateScrub { node, .. } => format!("{node} checks its images too rarely"),
             Self::LinkFails { link, .. } => format!("images do not get to the cluster {link}"),
+            Self::WrongClock { node, seconds_ahead } => {
+                let direction = if *seconds_ahead > 0 { "ahead of" } else { "behind" };
+                format!(
+                    "the clock of {node} is {} {direction} the majority's",
+                    rough_time(seconds_ahead.unsigned_abs())
+                )
+            }
             Self::KeyExpires { node, days } => format!("the key of {node} expires in {}", counted(*days, "day")),
         }
     }
@@ -628,6 +645,9 @@ impl HealthIssue {
                  images may arrive twice"
             ),
             Self::LinkFails { .. } => "`helio link list` says why",
+            Self::WrongClock { .. } => {
+                "set the clock of its machine, and check NTP there. Until then the node uses the majority's time"
+            }
             Self::KeyExpires { .. } => "make new ones with `helio keys renew`, and copy them over the nodes' key files",
         };
         text.to_owned()

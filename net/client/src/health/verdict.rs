@@ -16,6 +16,8 @@ use super::removal::fewer_copies_without;
 const KEY_DAYS: u64 = 30;
 /// An authority that expires within this many days is an issue. Replacing it means new keys on all machines.
 pub const AUTHORITY_DAYS: i64 = 180;
+/// A clock that is off by this many seconds is an issue.
+const CLOCK_SECONDS: u64 = 60;
 /// Memory use from this percentage on is an issue.
 const MEMORY_PERCENT: u64 = 80;
 
@@ -68,6 +70,7 @@ pub(super) fn issues(found: &Observations<'_>) -> Vec<HealthIssue> {
     let late = found.statuses().filter(|status| status.scrub_seconds > 0);
     issues.extend(late.map(|status| HealthIssue::LateScrub { node: status.node, seconds: status.scrub_seconds }));
     issues.extend(failing_links(found));
+    issues.extend(found.members().filter_map(|member| wrong_clock(found, member.node)));
     let key = found.key_days.iter().filter(|(_, days)| **days < KEY_DAYS).min_by_key(|(_, days)| **days);
     issues.extend(key.map(|(&node, &days)| HealthIssue::KeyExpires { node, days }));
     let authority = found.authority_days.filter(|days| *days < AUTHORITY_DAYS);
@@ -209,6 +212,14 @@ fn slowness(found: &Observations<'_>, node: NodeId) -> Option<HealthIssue> {
         _ => SlowCause::Machine,
     };
     found.status(node).map(|_| HealthIssue::Slow { node, cause })
+}
+
+fn wrong_clock(found: &Observations<'_>, node: NodeId) -> Option<HealthIssue> {
+    let seconds_ahead = found.condition(node)?.clock_ahead_ms / 1000;
+    if seconds_ahead.unsigned_abs() < CLOCK_SECONDS {
+        return None;
+    }
+    Some(HealthIssue::WrongClock { node, seconds_ahead })
 }
 
 /// Finds MTU problems. Both ends of a pair report them; the node in the most pairs is the likely cause.

@@ -37,6 +37,16 @@ pub fn time_text(time: Duration) -> String {
     }
 }
 
+/// "5 minutes", "2 hours", "120 days", rounded to the nearest.
+pub(super) fn rough_time(seconds: u64) -> String {
+    let (unit, noun) = match seconds {
+        ..7_170 => (60, "minute"),
+        7_170..171_000 => (3_600, "hour"),
+        _ => (86_400, "day"),
+    };
+    counted((seconds + unit / 2) / unit, noun)
+}
+
 /// "n1 n2".
 pub(super) fn node_list(nodes: &[NodeId]) -> String {
     let names: Vec<String> = nodes.iter().take(NAMES_MAX).map(NodeId::to_string).collect();

@@ -1,17 +1,17 @@
 //! Signing in to and out of the console, and showing what a key allows.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use heliograph::{AsyncClient, Client, ClientError, Credentials, KeySource, Options, SignInKey};
+use heliograph::{AsyncClient, Client, ClientError, Credentials, KeySource, Options, SignInKey, clock};
 use proto::cluster_change::ClusterChange;
 use proto::grants::Grant;
 use proto::key_restrictions::{SIGN_IN_MS, SIGN_IN_NAME};
 use proto::refusal::Refusal;
+use proto::time::millis;
 use serde::Serialize;
 use tokio::sync::Semaphore;
 use utoipa::ToSchema;
@@ -84,7 +84,7 @@ impl ConsoleToken {
     }
 
     async fn request(administrator: &mut AsyncClient) -> Result<ConsoleToken, ClientError> {
-        let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64);
+        let now_ms = millis(clock::since_epoch());
         for expired in
             administrator.grants().await?.iter().filter(|grant| is_made_here(grant) && grant.until_ms < now_ms)
         {

@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use heliograph::clock;
 use heliograph::files::utc;
-use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -34,7 +34,7 @@ pub fn check(fields: &BTreeMap<String, String>) -> Result<RangeInclusive<u64>, S
     let mut lengths = 0..=u64::MAX;
     let Some(policy) = fields.get("policy") else { return Ok(lengths) };
     let policy: PostPolicy = serde_json::from_slice(&STANDARD.decode(policy).map_err(malformed)?).map_err(malformed)?;
-    if utc::parse_ns(&policy.expiration).map_err(malformed)? < Timestamp::now().as_nanosecond() {
+    if utc::parse_ns(&policy.expiration).map_err(malformed)? < clock::since_epoch().as_nanos().cast_signed() {
         return Err(denied("it has expired"));
     }
     let mut covered = BTreeSet::from(FREE.map(str::to_owned));

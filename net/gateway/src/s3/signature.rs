@@ -12,6 +12,7 @@ use aws_sigv4::http_request::{
 use aws_sigv4::sign::v4::{SigningParams, calculate_signature, generate_signing_key};
 use axum::http::header;
 use axum::http::request::Parts;
+use heliograph::clock;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
@@ -71,7 +72,7 @@ impl SignatureV4 {
             None => {
                 // Signature Version 2. Without keys nothing is verified, but its expiry still counts.
                 let until = query.get("Expires").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
-                let is_over = until.is_some_and(|until| SystemTime::UNIX_EPOCH.elapsed().is_ok_and(|now| now > until));
+                let is_over = until.is_some_and(|until| clock::since_epoch() > until);
                 return if is_over { Err(expired()) } else { Ok(None) };
             }
         };
@@ -82,7 +83,7 @@ impl SignatureV4 {
             )
         };
         let parsed = SignatureV4::parse(parts, amz_date, expires).ok_or_else(malformed)?;
-        if expires.is_some_and(|expires| parsed.time.elapsed().is_ok_and(|age| age > expires)) {
+        if expires.is_some_and(|expires| clock::now().duration_since(parsed.time).is_ok_and(|age| age > expires)) {
             return Err(expired());
         }
         Ok(Some(parsed))
@@ -137,7 +138,7 @@ impl SignatureV4 {
     }
 
     pub fn verify(&self, head: &Parts, secret_key: &str) -> Result<SignatureChain, S3Error> {
-        let is_skewed = match self.time.elapsed() {
+        let is_skewed = match clock::now().duration_since(self.time) {
             Ok(age) => self.expires.is_none() && age > SKEW_MAX,
             Err(ahead) => ahead.duration() > SKEW_MAX,
         };

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use heliograph::clock;
 use jiff::Timestamp;
 use proto::time::WallTime;
 
@@ -73,5 +74,5 @@ pub fn format_time(time: WallTime) -> String {
 
 /// This machine's wall clock.
 pub fn now() -> WallTime {
-    WallTime::from_millis(UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as u64))
+    WallTime::ZERO + clock::since_epoch()
 }

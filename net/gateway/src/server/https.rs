@@ -212,7 +212,8 @@ impl CertificateSource {
     fn check_time(&self, certified: &CertifiedKey) -> Result<(), CertificateError> {
         let (_, parsed) = x509_parser::parse_x509_certificate(&certified.cert[0]).map_err(|error| self.fault(error))?;
         let validity = parsed.validity();
-        let now = ASN1Time::now();
+        let now = ASN1Time::from_timestamp(heliograph::clock::since_epoch().as_secs().cast_signed())
+            .map_err(|error| self.fault(error))?;
         if now > validity.not_after {
             return Err(self.fault(format!("it expired on {}: copy a new one over it", validity.not_after)));
         }

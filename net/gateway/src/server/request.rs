@@ -11,7 +11,7 @@ use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{HeaderName, HeaderValue, Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use headers::{Connection, HeaderMapExt};
+use headers::{Connection, Date, HeaderMapExt};
 use hyper::body::{Frame, Incoming, SizeHint};
 use tower::ServiceExt;
 
@@ -97,6 +97,10 @@ pub async fn handle(
     // An unread rest of the body would block the next request.
     if info.is_surplus || info.needs_tls || !is_read.load(Ordering::Relaxed) {
         headers.typed_insert(Connection::close());
+    }
+    // hyper would give the machine's time, by which clients of S3 correct their signatures.
+    if let Some(now) = heliograph::clock::corrected() {
+        headers.typed_insert(Date::from(now));
     }
     if speaks_tus {
         headers.entry(TUS_RESUMABLE).or_insert(HeaderValue::from_static("1.0.0"));

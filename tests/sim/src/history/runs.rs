@@ -18,6 +18,8 @@ use crate::faults::Fault;
 use crate::scenario::Run;
 
 const HOUR_MS: i64 = 3_600_000;
+/// The nodes follow a jump of all clocks within this time.
+const CLOCKS_AGREE_WITHIN: Duration = Duration::from_secs(4);
 
 impl Run {
     /// Asks that nothing be retained, once the leader has trimmed by itself what is due.
@@ -84,6 +86,7 @@ impl Run {
             for node in self.world.nodes() {
                 self.world.jump(node, jump_ms);
             }
+            self.pass(CLOCKS_AGREE_WITHIN);
             self.scan(&[ATTIC, TRIAGE], &[100; 5]);
             self.carry_out(receive(ATTIC, (attic, InboxSeq(5 * round))));
             self.carry_out(receive(TRIAGE, (triage, InboxSeq(round))));

@@ -456,6 +456,7 @@ fn condition_json(condition: &NodeCondition) -> Value {
         "failed_drives": drives.collect::<Vec<_>>(),
         "unreadable": condition.unreadable,
         "stranded": condition.stranded,
+        "clock_ahead_ms": condition.clock_ahead_ms,
         "log_unreadable": condition.is_log_unreadable,
         "unreached": ids(&condition.unreached),
         "contradicting": ids(&condition.diverged),

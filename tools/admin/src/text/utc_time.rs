@@ -1,7 +1,6 @@
 //! Parses and formats UTC times. Records hold them as milliseconds since the Unix epoch.
 
 use heliograph::files::utc::{self, ParseError};
-use jiff::Timestamp;
 
 const MS_PER_SECOND: u64 = 1000;
 /// A plain number from here on is milliseconds (from 1973), a smaller one is seconds (up to the year 5138).
@@ -51,8 +50,9 @@ pub fn format(ms: u64) -> String {
     utc::from_ms(ms.into()).map_or_else(|| format!("{ms} ms"), |moment| format!("{moment:.3}Z"))
 }
 
+/// The present time. In a node's process it is that of the cluster's majority.
 pub fn now_ms() -> u64 {
-    u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0)
+    proto::time::millis(heliograph::clock::since_epoch())
 }
 
 /// A duration in the largest unit of which it has at least two.

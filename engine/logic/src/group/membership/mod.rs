@@ -8,6 +8,7 @@
 //! | `last_heard`, `reachability` | which nodes are alive; which answer, and who should lead in a partial partition |
 //! | `paths` | when connections are renewed, and who gets small packets |
 //! | `port`, `flaps` | whether this node's network port is slow; whether its network keeps failing |
+//! | `clocks` | the time on which the voters' clocks agree |
 //! | `catch_up` | whether this node's state is current |
 //! | `lags`, `capacity` | reports this node's lag, its memory, and how full it is |
 //! | `copy_sampler` | tells the leader whether this node's copies can be read |
@@ -17,6 +18,7 @@
 pub mod bootstrap;
 pub(super) mod capacity;
 pub(crate) mod catch_up;
+pub(crate) mod clocks;
 pub(super) mod copy_sampler;
 mod flaps;
 pub mod identity;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::ids::NodeId;
-use proto::peer::PeerMessage;
+use proto::peer::{ClockReading, PeerMessage};
 use proto::time::Timestamp;
 
 use super::port::PeakRates;
@@ -128,6 +128,7 @@ impl Reachability {
         mut missing: Vec<NodeId>,
         can_lead: bool,
         peaks: PeakRates,
+        clock: ClockReading,
     ) {
         for &node in &missing {
             self.start_pinging(node);
@@ -139,7 +140,7 @@ impl Reachability {
         missing.retain(|node| is_no_worse && answers(node));
         cx.send(
             group_address(from),
-            PeerMessage::Pong { reached: missing, peak: peaks.all, nodes_peak: peaks.from_nodes },
+            PeerMessage::Pong { reached: missing, peak: peaks.all, nodes_peak: peaks.from_nodes, clock: Some(clock) },
         );
         if self.unreached.contains(&from) {
             self.ping(cx, from); // It may be back.

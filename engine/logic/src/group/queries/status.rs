@@ -119,6 +119,7 @@ impl CoreReports {
             condition.reads_all = Some(unchecked == 0 && state.is_some_and(|state| self.reads_all(state, cx.me.node)));
             condition.repair = state.map(|state| self.repair(state));
             condition.wall_ms = cx.now.wall.as_millis();
+            condition.clock_ahead_ms = cx.machine_now.wall.millis_ahead_of(cx.now.wall);
             condition.stalled_relays = self.outboxes.count();
             let mut recent = NodeCounters::default();
             for &(refusal, times) in self.last.values().flat_map(|report| &report.recent_refusals) {

@@ -236,6 +236,7 @@ fn answered_despite(
     let mut queries = Queries::default();
     let mut cx = Context {
         now: Now::default(),
+        machine_now: Now::default(),
         me: Default::default(),
         view: &Arc::default(),
         lanes: &mut Default::default(),

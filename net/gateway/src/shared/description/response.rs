@@ -1,7 +1,7 @@
 //! Writes an image's details into responses: all of them in JSON, and in headers as many as proxies pass.
 
 use std::collections::BTreeMap;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use axum::http::{HeaderMap, HeaderValue};
 use headers::{HeaderMapExt, LastModified};
@@ -78,7 +78,7 @@ pub fn write_headers(details: &Details, headers: &mut HeaderMap, notes: &Notes) 
         headers.insert(name, HeaderValue::try_from(value).expect("it is printable ASCII"));
     }
     // HTTP allows no time in the future, and `httpdate` none before 1970.
-    if let Some(time) = details.modified().filter(|time| (UNIX_EPOCH..=SystemTime::now()).contains(time)) {
+    if let Some(time) = details.modified().filter(|time| (UNIX_EPOCH..=heliograph::clock::now()).contains(time)) {
         headers.typed_insert(LastModified::from(time));
     }
 }
