@@ -7,7 +7,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use heliograph::{AsyncSender, PendingImage};
+use heliograph::AsyncSender;
 use serde::Deserialize;
 use tokio::time::Instant;
 use utoipa_axum::router::OpenApiRouter;
@@ -22,7 +22,7 @@ use crate::shared::limits::BUNDLE_IMAGE_TIMEOUT;
 use crate::shared::openapi::{Binary, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query};
 use crate::shared::proof::ProofParams;
-use crate::shared::submission::{check_from, output_receipt};
+use crate::shared::submission::{PendingAnswer, check_from, output_receipt};
 
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(send_outputs))
@@ -45,7 +45,7 @@ struct OutputItem {
 
 /// An output on its way to the cluster.
 struct StartedOutput {
-    pending: PendingImage,
+    pending: PendingAnswer,
     name: String,
     notes: Notes,
 }

@@ -8,8 +8,8 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
+use heliograph::AsyncSender;
 use heliograph::working::worker::{Inheritance, ResultChanges};
-use heliograph::{AsyncSender, PendingImage};
 use proto::ids::InboxSeq;
 use proto::inboxes::{InboxStatus, WaitingImage};
 use proto::pools::PoolPlace;
@@ -27,7 +27,7 @@ use crate::shared::inbox_view::{ExpectedInbox, InboxView};
 use crate::shared::openapi::{Binary, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query};
 use crate::shared::spool::SpooledImage;
-use crate::shared::submission::{Envelope, Submission, check_from};
+use crate::shared::submission::{Envelope, PendingAnswer, Submission, check_from};
 
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(send_results))
@@ -139,7 +139,7 @@ impl BundleInputs {
         item: &ResultItem,
         result: Option<SpooledImage>,
         notes: &Notes,
-    ) -> Result<(PendingImage, String), Problem> {
+    ) -> Result<(PendingAnswer, String), Problem> {
         let alone = |why| Problem::new(StatusCode::CONFLICT, format!("{why}: send this result by itself"));
         let image = self.images.get(&item.place).ok_or_else(|| alone("this node does not know the image"))?;
         if self.address.seen.contradicts(image)? {
@@ -164,7 +164,7 @@ impl BundleInputs {
                 submission.hide_details(&result, notes).await?;
                 submission.for_result(input).start_on(sender, result).await?
             }
-            None => sender.start(submission.passed_image(input, image.fingerprint)).await?,
+            None => Box::pin(sender.start(submission.passed_image(input, image.fingerprint)).await?),
         };
         Ok((pending, name))
     }

@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use futures_lite::future::{or, pending};
-use heliograph::{AsyncSender, PendingImage, SendError};
+use heliograph::{AsyncSender, SendError};
 use proto::refusal::Refusal;
 use serde::Deserialize;
 use tokio::sync::mpsc;
@@ -26,7 +26,7 @@ use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Notes, Problem, Query};
 use crate::shared::refusals::UploadPurpose;
 use crate::shared::spool::SpooledImage;
-use crate::shared::submission::{Envelope, Submission, check_from};
+use crate::shared::submission::{Envelope, PendingAnswer, Submission, check_from};
 
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(send_several))
@@ -55,7 +55,7 @@ struct ItemParams {
 
 /// An image on its way to the cluster.
 struct StartedImage {
-    pending: PendingImage,
+    pending: PendingAnswer,
     name: String,
     notes: Notes,
     until: Instant,

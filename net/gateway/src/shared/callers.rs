@@ -240,7 +240,7 @@ impl KeyClient {
         Options { key: key.clone(), cluster, ..options.clone() }
     }
 
-    /// The owner whose share of the `WaitBudget` a wait on this inbox uses: the token, or without keys the inbox.
+    /// Whose share of a budget a request for this inbox or sender uses: the token, or without keys that name.
     pub fn owner(&self, name: &str) -> String {
         self.key.as_ref().map_or_else(|| name.to_owned(), |key| lock(key).token.clone())
     }

@@ -61,18 +61,48 @@ pub const READY_STALE: Duration = Duration::from_secs(5);
 pub const PROBE_NODES_MAX: usize = 7;
 /// Images that are being sent at the same time; more get 503.
 pub const UPLOADS_MAX: usize = 256;
-/// The initial size of the send window, in images.
-pub const WINDOW_INITIAL: u64 = 32;
+/// An image counts against the send window with at least this much, since it also costs messages and a write.
+pub const WINDOW_IMAGE_BYTES_MIN: u64 = 16 << 10;
+/// An image counts with at most this much: a connection has no more in flight.
+pub const WINDOW_IMAGE_BYTES_MAX: u64 = proto::limits::UPLOAD_CREDIT_BYTES;
+/// Against a far smaller image, it counts with at most this much.
+pub const WINDOW_LARGER_IMAGE_BYTES_MAX: u64 = 512 << 10;
+/// The initial size of the send window.
+pub const WINDOW_INITIAL_BYTES: u64 = 32 * WINDOW_IMAGE_BYTES_MIN;
 /// The smallest size of the send window.
-pub const WINDOW_MIN: u64 = 8;
-/// An image counts against the send window for at most this long.
-pub const WINDOW_SLOT_TIMEOUT: Duration = Duration::from_secs(3);
+pub const WINDOW_MIN_BYTES: u64 = 8 * WINDOW_IMAGE_BYTES_MIN;
+/// The send window shrinks if images take this much longer than the quickest one of their size.
+pub const WINDOW_QUEUE_TIME: Duration = Duration::from_secs(1);
+/// The cap on that quickest time.
+pub const WINDOW_BASE_LATENCY_MAX: Duration = Duration::from_secs(3);
+/// While large images exceed the send window, it is up to this wide for smaller ones.
+pub const WINDOW_BESIDE_LARGE_BYTES_MAX: u64 = 4 << 20;
+/// Waiting images that another one may pass. This bounds the work for each change of the window.
+pub const WINDOW_PASSED_MAX: usize = 128;
+/// Idle senders whose use of the window is remembered.
+pub const WINDOW_IDLE_SENDERS_MAX: usize = 4096;
+/// An image stops counting against the send window after this long without progress.
+pub const WINDOW_STALL_MIN: Duration = Duration::from_secs(3);
+/// Replaces `WINDOW_STALL_MIN` on the slowest line.
+pub const WINDOW_STALL_MAX: Duration = Duration::from_secs(20);
+/// How often the progress of images in flight is checked.
+pub const WINDOW_TICK: Duration = Duration::from_millis(250);
+/// An image waits for the send window for `CLUSTER_TIMEOUT`, and a second more for so many of its bytes. Large images
+/// take turns, and uploading one again costs more than waiting.
+pub const WINDOW_WAIT_BYTES_PER_SECOND: u64 = 1 << 20;
+/// The longest wait for the send window.
+pub const WINDOW_WAIT_MAX: Duration = Duration::from_secs(600);
 /// Images that are sent from a file at the same time. Each has a connection of its own, which needs memory for a chunk.
 pub const BUFFERS_MAX: usize = 48;
 /// Chunks that are fetched at the same time.
 pub const FETCHES_MAX: usize = 32;
 /// Bytes of images that all requests together keep in memory.
 pub const BODY_MEMORY_BYTES: usize = 32 << 20;
+/// The last part of that memory is only for buffers of up to `SMALL_BODY_BYTES_MAX`, so that a backlog of large images
+/// cannot take it all.
+pub const SMALL_BODIES_RESERVE_BYTES: usize = 2 << 20;
+/// See `SMALL_BODIES_RESERVE_BYTES`.
+pub const SMALL_BODY_BYTES_MAX: usize = 128 << 10;
 /// Bytes of an image that every gateway keeps in memory. A larger one may wait in a file.
 pub const MEMORY_BYTES_MAX: usize = 1 << 20;
 /// The counterpart of `MEMORY_BYTES_MAX` in the largest gateway.

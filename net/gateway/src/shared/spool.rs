@@ -18,7 +18,7 @@ use tokio::sync::SemaphorePermit;
 
 use crate::shared::body_files::{BodyFile, BodyFiles};
 use crate::shared::budgets::{self, MEMORY, WRITES};
-use crate::shared::limits::{DISK_RESERVE_BYTES, WRITE_BYTES};
+use crate::shared::limits::{DISK_RESERVE_BYTES, SMALL_BODIES_RESERVE_BYTES, SMALL_BODY_BYTES_MAX, WRITE_BYTES};
 use crate::shared::offload::offload;
 use crate::shared::problem::Problem;
 
@@ -179,7 +179,13 @@ impl InMemory {
                 return false;
             }
             let capacity = (needed * GROWTH).min(capacity_max);
-            let Ok(permit) = MEMORY.permits.try_acquire_many((capacity - self.bytes.capacity()) as u32) else {
+            let growth = capacity - self.bytes.capacity();
+            if capacity > SMALL_BODY_BYTES_MAX
+                && MEMORY.permits.available_permits() < growth + SMALL_BODIES_RESERVE_BYTES
+            {
+                return false;
+            }
+            let Ok(permit) = MEMORY.permits.try_acquire_many(growth as u32) else {
                 return false;
             };
             self.permits.push(permit);

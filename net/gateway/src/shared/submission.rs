@@ -2,9 +2,11 @@
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::StatusCode;
-use heliograph::{AsyncSender, Image, PendingImage, Receipt, SendError};
+use futures_lite::future::Boxed;
+use heliograph::{AsyncSender, ClientError, Image, PendingImage, Receipt, SendError};
 use proto::ids::{Fingerprint, ImageId};
 use proto::inboxes::WaitingImage;
 use proto::limits::RECEIVERS_MAX;
@@ -17,9 +19,13 @@ use tokio::time::timeout;
 use crate::shared::budgets::{BUFFERS, UPLOADS};
 use crate::shared::callers::KeyClient;
 use crate::shared::description::ResolvedDescription;
-use crate::shared::limits::{CLUSTER_TIMEOUT, KEY_BYTES_MAX};
+use crate::shared::limits::{CLUSTER_TIMEOUT, KEY_BYTES_MAX, WINDOW_WAIT_BYTES_PER_SECOND, WINDOW_WAIT_MAX};
 use crate::shared::problem::{Notes, Problem, quoted};
+use crate::shared::send_window::WindowSlot;
 use crate::shared::spool::{self, SpooledImage};
+
+/// The cluster's answer to an image that has started. Dropping it does not stop the image.
+pub type PendingAnswer = Boxed<Result<Receipt, SendError>>;
 
 /// Who sends an image to whom, and what it says about it.
 pub struct Envelope {
@@ -138,7 +144,7 @@ impl Submission {
         if length > self.bytes_max { Err(spool::too_large(self.bytes_max)) } else { Ok(()) }
     }
 
-    /// Waits for permits and a slot in the send window, and then until the image is accepted.
+    /// Waits for a slot in the send window and for permits, and then until the image is accepted.
     pub async fn send(self, image: SpooledImage) -> Result<Receipt, Problem> {
         let problem_of = if self.after.is_some() { problem_of_chained } else { Problem::from };
         self.submit(image).await?.map_err(problem_of)
@@ -184,33 +190,38 @@ impl Submission {
     /// The inner result is the cluster's answer.
     async fn submit(self, image: SpooledImage) -> Result<Result<Receipt, SendError>, Problem> {
         let buffers = u32::from(self.key.is_some() && image.source.in_memory().is_none());
-        let acquire = async {
-            let permits = (BUFFERS.permits.acquire_many(buffers).await, UPLOADS.permits.acquire().await);
-            (permits, self.caller.send_window().slot().await)
-        };
-        let Ok((permits, slot)) = timeout(CLUSTER_TIMEOUT, acquire).await else {
-            let text = "too many images are being sent here; try again";
-            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text));
-        };
+        // The slot comes first: permits are granted in order of arrival, so a backlog must not hold them.
+        let slot = self.window_slot(&image).await?;
+        let acquire = async { (BUFFERS.permits.acquire_many(buffers).await, UPLOADS.permits.acquire().await) };
+        let permits = timeout(CLUSTER_TIMEOUT, acquire).await.map_err(|_| too_many_images())?;
         // The image goes on if its client leaves, so the permits must outlive the request.
         let sent = tokio::spawn(async move {
             let _permits = permits;
-            let outcome = self.send_pooled(image).await;
-            if let Ok(Ok(_)) = outcome {
-                slot.on_accepted();
-            }
-            outcome
+            self.send_pooled(image, slot).await
         });
         sent.await.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error))?
     }
 
-    async fn send_pooled(mut self, image: SpooledImage) -> Result<Result<Receipt, SendError>, Problem> {
+    /// Waits until it is this image's turn. The key is part of a sender's identity, since the cluster has not yet
+    /// checked that it may use the name.
+    async fn window_slot(&self, image: &SpooledImage) -> Result<WindowSlot, Problem> {
+        let bytes = image.fingerprint.length;
+        let wait_max = WINDOW_WAIT_MAX.min(CLUSTER_TIMEOUT + Duration::from_secs(bytes / WINDOW_WAIT_BYTES_PER_SECOND));
+        let slot = self.caller.send_window().slot((self.caller.owner(&self.from), &self.from), bytes);
+        timeout(wait_max, slot).await.map_err(|_| too_many_images())
+    }
+
+    async fn send_pooled(
+        mut self,
+        image: SpooledImage,
+        slot: WindowSlot,
+    ) -> Result<Result<Receipt, SendError>, Problem> {
         let outcome = if self.key.is_some() {
             // An image with a key gets its own connection, so it waits for no other image, and a retry of the request
             // may run beside it.
             let is_sealed = image.begins_with(seal::MAGIC).await?;
             let pooled = self.caller.check_out(&self.from).await?;
-            let outcome = self.send_on(&pooled.sender, image).await;
+            let outcome = self.send_on(&pooled.sender, image, slot).await;
             // A sender remembers its receivers' public keys, which may have changed by the next request.
             if outcome.is_ok() && !is_sealed {
                 self.caller.check_in(pooled);
@@ -218,7 +229,7 @@ impl Submission {
             outcome
         } else {
             let sender = self.caller.least_busy_sender(&self.from).await?;
-            let outcome = self.send_on(&sender, image).await;
+            let outcome = self.send_on(&sender, image, slot).await;
             if let Err(SendError::Client(_)) = outcome {
                 self.caller.forget(&sender);
             }
@@ -230,12 +241,25 @@ impl Submission {
         Ok(outcome)
     }
 
-    async fn send_on(&mut self, sender: &AsyncSender, spooled: SpooledImage) -> Result<Receipt, SendError> {
-        self.start_on(sender, spooled).await?.await
+    async fn send_on(
+        &mut self,
+        sender: &AsyncSender,
+        image: SpooledImage,
+        slot: WindowSlot,
+    ) -> Result<Receipt, SendError> {
+        slot.outcome(self.hand_over(sender, image).await?).await
     }
 
-    /// Hands the image to that sender, and does not wait until it is accepted.
-    pub async fn start_on(&mut self, sender: &AsyncSender, spooled: SpooledImage) -> Result<PendingImage, SendError> {
+    /// Waits for a slot in the send window, and hands the image to that sender. Does not wait until it is accepted.
+    pub async fn start_on(&mut self, sender: &AsyncSender, image: SpooledImage) -> Result<PendingAnswer, Problem> {
+        let slot = self.window_slot(&image).await?;
+        let pending = self.hand_over(sender, image).await?;
+        // A task of its own frees the slot, since the request may meanwhile wait for its client, or for another slot.
+        let outcome = tokio::spawn(slot.outcome(pending));
+        Ok(Box::pin(async { outcome.await.unwrap_or_else(|_| Err(ClientError::Closed.into())) }))
+    }
+
+    async fn hand_over(&mut self, sender: &AsyncSender, spooled: SpooledImage) -> Result<PendingImage, SendError> {
         let mut image = Image::new(spooled.source)
             .fingerprint(spooled.fingerprint)
             .to(&self.receivers)
@@ -257,6 +281,10 @@ impl Submission {
         }
         sender.start(image).await
     }
+}
+
+fn too_many_images() -> Problem {
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too many images are being sent here; try again")
 }
 
 /// Converts the cluster's answer to an output. `None` if the same one was accepted before.

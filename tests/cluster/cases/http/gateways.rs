@@ -64,7 +64,11 @@ pub fn options_at(cluster: &Cluster, number: u64) -> Options {
 
 /// A gateway that begins there. Requests to it have an administrator's token, if the cluster has keys.
 pub fn gateway(cluster: &Cluster, number: u64) -> RunningGateway {
-    let options = options_at(cluster, number);
+    gateway_with(cluster, options_at(cluster, number))
+}
+
+/// As `gateway`, with its own way to the nodes.
+pub fn gateway_with(cluster: &Cluster, options: Options) -> RunningGateway {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let spool = cluster.folder().to_owned();
     let names = Vec::new();

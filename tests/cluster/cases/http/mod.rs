@@ -16,4 +16,5 @@ mod reading;
 mod routes;
 mod s3;
 mod server;
+mod sharing;
 mod tus;

@@ -203,7 +203,7 @@ fn worker_that_has_closed_its_connection_gets_no_image() {
 }
 
 /// Each item gets the length and checksum of its bytes, if it has any.
-fn bundle(items: &[(Value, &[u8])]) -> Vec<u8> {
+pub fn bundle(items: &[(Value, &[u8])]) -> Vec<u8> {
     let listed = |(item, bytes): &(Value, &[u8])| {
         let mut item = item.clone();
         if !bytes.is_empty() {
