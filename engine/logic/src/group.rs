@@ -423,6 +423,13 @@ impl Group {
         }
     }
 
+    /// See `Input::PortOverrun`.
+    pub fn on_port_overrun(&mut self) {
+        if let GroupPhase::Running(running) = &mut self.phase {
+            running.manager.on_port_overrun();
+        }
+    }
+
     /// Handles a completed disk operation on the group's files.
     pub fn on_completion(&mut self, cx: &mut Context<'_>, input: Input) {
         match (&mut self.phase, input) {

@@ -166,6 +166,11 @@ impl Shard {
         self.view.time.agreed_at(now)
     }
 
+    /// Whether this core is in touch with a leader, and so may serve receivers.
+    pub fn has_leader(&self) -> bool {
+        self.view.has_leader
+    }
+
     /// What this core has done since its start.
     pub fn counts(&self) -> &NodeCounters {
         &self.counts
@@ -363,6 +368,11 @@ impl ShardStages {
                 }
             }
             Input::StoreBacklogMoving { from } => _ = self.traffic.queued.insert(from.node),
+            Input::PortOverrun => {
+                if let Some(group) = &mut self.group {
+                    group.on_port_overrun();
+                }
+            }
             Input::Transferred(carried) => self.traffic.bytes += carried,
             Input::PeerStalled { node } => cx.notify(CoreId(0), CoreNote::Stalled(node)),
             Input::PacketsTested { node, result } => {

@@ -13,6 +13,7 @@ pub(crate) mod health;
 pub mod listeners;
 pub(crate) mod log_replacement;
 pub(crate) mod members;
+pub(crate) mod overruns;
 pub(crate) mod pages;
 pub(crate) mod pools;
 pub(crate) mod power;

@@ -35,6 +35,29 @@ fn distant_nodes_take_a_late_packet_neither_for_a_dead_leader_nor_for_a_dead_fol
 }
 
 #[test]
+fn overrun_ports_cause_no_election_and_mark_nobody_down() {
+    for seed in 0..4 {
+        for is_noticed in [true, false] {
+            let mut run = run_on(seed, NetworkPath::default(), NetworkPath::default());
+            let term = |run: &Run| run.world.raft_status(NodeId(1)).map(|raft_status| raft_status.term);
+            let before = (term(&run), run.world.checks.marked_down);
+            run.ports_are_overrun(Duration::from_millis(1100), is_noticed);
+            assert_eq!((term(&run), run.world.checks.marked_down) == before, is_noticed, "seed {seed}");
+            run.settle();
+        }
+    }
+}
+
+#[test]
+fn leader_with_an_overrun_port_stops_serving_before_it_is_replaced() {
+    for seed in 0..4 {
+        let mut run = run_on(seed, NetworkPath::default(), NetworkPath::default());
+        run.overrun_leader_is_cut_off();
+        run.settle();
+    }
+}
+
+#[test]
 fn distant_nodes_replace_their_leader_and_survive_faults() {
     for seed in 0..6 {
         let mut run = run_on(seed, FAR, NetworkPath::default());

@@ -814,7 +814,8 @@ impl GroupMember {
         let leader = raft_status.leader.unwrap_or_default();
         let until = last_heard.last_message_at(leader) + DOWN_AFTER + self.manager.slack(leader);
         let is_heard = raft_status.leader.is_some() && cx.now.mono < until;
-        let has_leader = raft_status.role == RaftRole::Leader || is_heard;
+        let silence = |node| cx.now.mono - last_heard.last_message_at(node);
+        let has_leader = raft_status.role == RaftRole::Leader && !self.manager.may_be_replaced(silence) || is_heard;
         let unreached = self.reachability.unreached();
         let is_leaderless = !has_leader && self.has_lost_leader(cx.now);
         // A follower whose log takes no more entries knows neither new sessions nor new names. On a full disk that

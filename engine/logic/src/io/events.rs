@@ -334,6 +334,9 @@ pub enum Input {
         /// That core.
         from: CoreAddress,
     },
+    /// On core 0, with each tick while it lasts: uploads overflow the queue of this node's port, so messages of other
+    /// nodes are lost and come late. The node has begun to limit the uploads.
+    PortOverrun,
     /// The bytes that have passed the sockets of this core since the last such input.
     Transferred(NetworkBytes),
     /// A connection to `node` has ended with bytes that were never acknowledged, or in an unanswered handshake.

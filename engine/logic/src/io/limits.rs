@@ -189,6 +189,10 @@ pub const BACKLOG_WAIT_MAX: Duration = Duration::from_secs(60);
 pub const SLACK_ROUND_TRIPS: u64 = 4;
 /// The upper bound of that extension, in ticks.
 pub const SLACK_TICKS_MAX: u8 = 30;
+/// Ticks for which one `Input::PortOverrun` holds.
+pub const OVERRUN_TICKS: u8 = 4;
+/// A leader that hears nobody has stepped down within so many ticks: two election timeouts with all their slack.
+pub const OVERRUN_KEPT_TICKS: u8 = 2 * (10 + SLACK_TICKS_MAX) + OVERRUN_TICKS;
 /// The distance of a node is the shortest of so many round trips, so that a pause or a queue does not count.
 pub const ROUND_TRIPS_KEPT: usize = 16;
 /// A node that could not be reached is avoided for this long, then tried again.

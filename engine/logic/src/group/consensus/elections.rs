@@ -69,7 +69,7 @@ impl Elections {
     /// Ticks raft. This node must be allowed to campaign.
     pub fn tick(&mut self, raw: &mut RawNode<LogStore>, voters: &BTreeSet<NodeId>) {
         self.set_timeout(&mut raw.raft);
-        let slack_ticks = self.slack_ticks(&raw.raft, voters);
+        let slack_ticks = self.slack_ticks(&raw.raft, voters).max(self.latency.overrun_slack());
         if self.latency.skips_tick(self.ticks_min, slack_ticks) {
             raw.raft.election_elapsed = raw.raft.election_elapsed.saturating_sub(1);
         }
@@ -94,7 +94,10 @@ impl Elections {
 
     /// How many ticks longer than on a local network `node` may be silent.
     pub fn slack_ticks_for(&self, raft: &Raft<LogStore>, node: NodeId) -> u8 {
-        if raft.state == StateRole::Leader { self.latency.ticks_of(node) } else { self.latency.own_ticks() }
+        if raft.state != StateRole::Leader {
+            return self.latency.own_ticks();
+        }
+        self.latency.ticks_of(node).max(self.latency.overrun_slack())
     }
 
     /// Ticks by which this node waits longer for its leader, or as leader for a majority.

@@ -19,7 +19,9 @@ use raft::eraftpb::MessageType;
 
 use crate::group::consensus::convert::kind_of;
 use crate::io::events::Now;
-use crate::io::limits::{ROUND_TRIPS_KEPT, SLACK_ROUND_TRIPS, SLACK_TICKS_MAX, TICK};
+use crate::io::limits::{
+    OVERRUN_KEPT_TICKS, OVERRUN_TICKS, ROUND_TRIPS_KEPT, SLACK_ROUND_TRIPS, SLACK_TICKS_MAX, TICK,
+};
 use crate::io::small_map::SmallMap;
 
 /// Round-trip times between voters, which lengthen the election timeouts of distant ones.
@@ -29,6 +31,8 @@ pub(super) struct LatencySlack {
     round_trips: SmallMap<NodeId, VecDeque<Duration>>,
     /// The slack that the last leader gave this node.
     own_ticks: u8,
+    /// The ticks since this node's own port was overrun, for as long as that can still delay a timeout.
+    overrun_age: Option<u8>,
     /// The remainder that `skips_tick` carries to the next tick.
     skipped: usize,
 }
@@ -47,6 +51,27 @@ impl LatencySlack {
         };
         let ticks = micros(shortest).saturating_mul(SLACK_ROUND_TRIPS) / micros(TICK);
         ticks.min(SLACK_TICKS_MAX.into()) as u8
+    }
+
+    /// Uploads overflow this node's port. A heartbeat that is lost there twice comes more than a second late, and the
+    /// round trips show that only afterwards. So this node doubts itself first, as in Lifeguard (Dadgar and others).
+    pub fn on_port_overrun(&mut self) {
+        self.overrun_age = Some(0);
+    }
+
+    pub fn on_tick(&mut self) {
+        self.overrun_age = self.overrun_age.map(|age| age + 1).filter(|age| *age < OVERRUN_KEPT_TICKS);
+    }
+
+    /// The least slack before this node campaigns, steps down, or marks another as down. It is told to nobody, and
+    /// lets no node serve longer: the others would not know, and might give its receivers to another node.
+    pub fn overrun_slack(&self) -> u8 {
+        if self.overrun_age.is_some_and(|age| age < OVERRUN_TICKS) { SLACK_TICKS_MAX } else { 0 }
+    }
+
+    /// Whether a timeout that runs now may have been lengthened by `overrun_slack`.
+    pub fn was_overrun(&self) -> bool {
+        self.overrun_age.is_some()
     }
 
     /// Gives the heartbeats among `messages` their context.

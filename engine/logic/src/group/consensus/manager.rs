@@ -48,7 +48,7 @@ use crate::group::consensus::{convert, outgoing, report};
 use crate::group::log::vote::{LogLoss, Vote};
 use crate::group::log::{LogStore, SnapshotId};
 use crate::io::events::{DiskError, Effect, Now, SegmentId, Ticket};
-use crate::io::limits::{POSITION_MAX, RETURN_LAG_MAX, TICK};
+use crate::io::limits::{DOWN_AFTER, POSITION_MAX, RETURN_LAG_MAX, TICK};
 use crate::io::mutant::Mutant;
 
 /// The position of a proposed batch, whose records have the indexes from `first` on.
@@ -142,6 +142,7 @@ impl RaftManager {
 
     /// One tick of time (`limits::TICK`).
     pub fn on_tick(&mut self, _now: Now) {
+        self.elections.latency.on_tick();
         if !self.is_participating() {
             return;
         }
@@ -158,6 +159,25 @@ impl RaftManager {
         }
         self.elections.tick(&mut self.raw, self.voters.current());
         self.sync_role();
+    }
+
+    /// This node's own port loses packets, so the silence of others proves less. See `LatencySlack::on_port_overrun`.
+    pub fn on_port_overrun(&mut self) {
+        self.elections.latency.on_port_overrun();
+    }
+
+    /// Whether this node may lead only because its port was overrun: it has not heard a majority for longer than they
+    /// wait for it. `silence` tells how long that has been for a node.
+    pub fn may_be_replaced(&self, silence: impl Fn(NodeId) -> Duration) -> bool {
+        let latency = &self.elections.latency;
+        if !latency.was_overrun() {
+            return false;
+        }
+        let voters = self.voters.current();
+        let is_heard = |node: &&NodeId| {
+            node.0 == self.raw.raft.id || silence(**node) < DOWN_AFTER + TICK * u32::from(latency.ticks_of(**node))
+        };
+        voters.iter().filter(is_heard).count() <= voters.len() / 2
     }
 
     /// How much longer than on a local network a follower or the leader may be silent.

@@ -1,0 +1,49 @@
+//! Ports that uploads overrun: messages between nodes come late, and each node knows that its own port is the cause.
+
+use std::time::Duration;
+
+use logic::io::events::Input;
+use logic::io::limits::{DOWN_AFTER, TICK};
+use proto::ids::{CoreAddress, CoreId, NodeId};
+
+use crate::scenario::Run;
+
+impl Run {
+    /// All messages between nodes are held up for `delay`, as after lost packets. The nodes learn of the overrun only
+    /// if it `is_noticed`.
+    pub fn ports_are_overrun(&mut self, delay: Duration, is_noticed: bool) {
+        let nodes = self.world.nodes();
+        let noticing = if is_noticed { &nodes[..] } else { &[] };
+        self.pass_overrun(noticing, TICK);
+        for &from in &nodes {
+            for &to in &nodes {
+                self.world.clog(from, to, delay);
+            }
+        }
+        self.pass_overrun(noticing, 2 * TICK);
+        self.world.heal_network();
+        self.pass_overrun(noticing, 2 * delay);
+    }
+
+    /// The leader is cut off while only its port is overrun. The others replace it as soon as ever, and by then it
+    /// must serve no receiver.
+    pub fn overrun_leader_is_cut_off(&mut self) {
+        let old = self.world.leader().expect("the cluster is quiet");
+        self.pass_overrun(&[old], DOWN_AFTER);
+        self.world.isolate(old, true);
+        self.pass_overrun(&[old], DOWN_AFTER + 3 * TICK);
+        assert!(!self.world.core(CoreAddress { node: old, core: CoreId(0) }).shard.has_leader(), "{old} still serves");
+        self.pass_overrun(&[old], 3 * DOWN_AFTER);
+        assert!(self.world.leader().is_some_and(|new| new != old), "{old} was not replaced");
+        self.world.heal_network();
+    }
+
+    fn pass_overrun(&mut self, nodes: &[NodeId], duration: Duration) {
+        for _ in 0..duration.as_micros() / TICK.as_micros() {
+            for &node in nodes {
+                self.world.input(CoreAddress { node, core: CoreId(0) }, Input::PortOverrun);
+            }
+            self.pass(TICK);
+        }
+    }
+}
