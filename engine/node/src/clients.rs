@@ -8,10 +8,11 @@
 //! A receiver that opens its inbox at a node other than its home is proxied there (`proxy`).
 //!
 //! Bounds: connections of the node (listener), bytes received and not yet freed (credit of each connection and memory
-//! of the core), frames and bytes queued for a client (send queue). A client that breaks the protocol gets `Failure`
-//! and is closed; the node lives on.
+//! of the core), the rate of all uploads on a full port (intake), frames and bytes queued for a client (send queue). A
+//! client that breaks the protocol gets `Failure` and is closed; the node lives on.
 
 pub(crate) mod handover;
+pub(crate) mod intake;
 mod proxy;
 pub(crate) mod requests;
 mod upload_buffers;
@@ -155,6 +156,7 @@ pub(crate) async fn serve(core: Rc<Core>, client: NewClient) {
     let meter = CreditMeter::new(UPLOAD_CREDIT_BYTES);
     let reader = connection.reader(FrameLimits::CLIENT_REQUEST).with_credit(meter.clone());
     let reader = reader.with_keepalive(keepalive(&core, conn, &meter));
+    let reader = if connection.is_remote() { reader.with_intake(core.intake.share()) } else { reader };
     let upload = UploadBuffers::new(&core, conn, caller, share, &send_queue);
     core.inputs.push(Input::ClientOpened { conn, hello, caller });
     let registered = RegisteredClient::new(&core, conn, &send_queue, assignment);

@@ -37,7 +37,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use disk::{ChunkFiles, DataDirView, LogDevice, SnapshotFiles};
-use transport::{AcceptedConnection, MeshEndpoint, Peers, TaskSet, TlsKeys};
+use transport::{AcceptedConnection, CoreIntake, MeshEndpoint, Peers, TaskSet, TlsKeys};
 
 use logic::io::events::{CoreNote, DriveId, SnapshotFile, Ticket};
 use proto::client::ClientRequest;
@@ -162,6 +162,7 @@ pub(crate) struct Core {
     pub(crate) group: Option<GroupFiles>,
 
     pub(crate) shares: ClientShares,
+    pub(crate) intake: Rc<CoreIntake>,
     pub(crate) slow_chunks: SlowChunks,
     /// With keys, all connections are encrypted.
     pub(crate) keys: Option<TlsKeys>,

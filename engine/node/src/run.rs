@@ -23,7 +23,7 @@ use disk::log_device::FlushMethod;
 use disk::machine::Severity;
 use disk::{DataDir, drives, last_start};
 use executor::{JoinHandle, PinnedCpu};
-use transport::{BoundPort, ListenError, TlsKeys};
+use transport::{BoundPort, ListenError, NodeIntake, TlsKeys};
 
 use logic::io::start::{InitialMember, ShardConfig, StartMode};
 use proto::ids::{CoreAddress, CoreId, NodeId};
@@ -309,6 +309,7 @@ fn start_cores(
     let meter = NodeMeter::new(cores, dir.view());
     let new_files = FileCreations::new(dir.view().drives().map(|(drive, _)| drive));
     let connections = connections(config, dir)?;
+    let intake = NodeIntake::new(dir.view().cores());
     let client_counts = ConnectionCounts::new(connections_per_client(config, connections.clients));
     let own_cpus = config.pinned_cpus();
     let other_cpus =
@@ -347,6 +348,7 @@ fn start_cores(
             keys: params.keys.clone(),
             key_file: config.key_file().map(Path::to_owned),
             connections: client_counts.clone(),
+            intake: intake.clone(),
             client_percent: config.client_percent,
             volatile_storage_error: preflight::check_volatile_storage(config).map(|finding| finding.text),
             ready: ready_sender.clone(),

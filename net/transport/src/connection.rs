@@ -59,6 +59,11 @@ impl TcpConnection {
         self.peer
     }
 
+    /// Whether the other end is on another machine.
+    pub fn is_remote(&self) -> bool {
+        self.stream.is_remote()
+    }
+
     /// The reader of this connection. Make only one.
     pub fn reader(&self, limits: FrameLimits) -> FrameReader {
         FrameReader::new(self.stream.clone(), limits)

@@ -3,12 +3,13 @@
 //! ```text
 //! accepting:  BoundPort -> Listener -> AcceptedConnection (Send: moves to its core) -> Connection
 //! clients:    Connection::reader -> FrameReader     Connection::serve(&SendQueue, reading loop)     CreditMeter
+//! uploads:    NodeIntake -> CoreIntake -> IntakeShare -> FrameReader::with_intake
 //! peers:      IncomingPeer::welcome(accepted).run(messages)     Peers::send(to, lane, message, body)
 //! cores:      mesh() -> MeshEndpoint::send, MeshEndpoint::receive
 //! ```
-//! Everything but `BoundPort`, `AcceptedConnection` and `MeshEndpoint` belongs to one core and is not `Send`. Bodies
-//! are not copied in user space, in either direction, except for the few bytes that were read ahead with earlier
-//! frames.
+//! Everything but `BoundPort`, `AcceptedConnection`, `MeshEndpoint` and `NodeIntake` belongs to one core and is not
+//! `Send`. Bodies are not copied in user space, in either direction, except for the few bytes that were read ahead with
+//! earlier frames.
 
 pub mod connection;
 mod connection_limit;
@@ -16,6 +17,7 @@ pub mod credit;
 pub mod dial;
 pub mod handshake;
 pub mod incoming;
+pub mod intake;
 pub mod limits;
 pub mod listener;
 pub mod mesh;
@@ -40,6 +42,7 @@ pub use credit::{CreditGuard, CreditMeter};
 pub use dial::{DialError, connect, probe_hello};
 pub use handshake::{ExpectedPeer, TlsConfigs, TlsKeys};
 pub use incoming::{IncomingMessage, IncomingPeer, WelcomeError};
+pub use intake::{CoreIntake, IntakeShare, NodeIntake};
 pub use limits::SendQueueLimits;
 pub use listener::{AcceptedConnection, BoundPort, ListenError, Listener};
 pub use mesh::{MeshEndpoint, MeshError, mesh};

@@ -93,6 +93,42 @@ pub const REDIAL_PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The smallest credit grant. Less is held back until there is more, unless the sender may have too little for a chunk.
 pub const GRANT_BYTES_MIN: u64 = 2 << 20;
 
+/// The queueing delay that the limit on uploads aims at. It is above the 40 ms of a delayed acknowledgement, so a busy
+/// process does not look like a queue.
+pub const INTAKE_DELAY_TARGET: Duration = Duration::from_millis(50);
+/// Fewer senders than this are left to TCP.
+pub const INTAKE_SENDERS_MIN: usize = 8;
+/// So are senders that each have this much in the queue, on average: about ten packets.
+pub const INTAKE_WINDOW_BYTES: u64 = 16 << 10;
+/// A connection counts as a sender if it brings `INTAKE_SENDER_BYTES` within this time.
+pub const INTAKE_COUNT_INTERVAL: Duration = Duration::from_millis(500);
+/// Less than a full packet, and more than a few requests.
+pub const INTAKE_SENDER_BYTES: u64 = 1000;
+/// The shortest time between two adjustments of the limit. Two ticks are a little longer.
+pub const INTAKE_SAMPLE_INTERVAL: Duration = Duration::from_millis(90);
+/// A connection to another node tells the queueing delay only if it had an acknowledgement within this time.
+pub const INTAKE_DELAY_AGE_MAX: Duration = Duration::from_secs(2);
+/// The time between two grants while uploads are limited.
+pub const INTAKE_STEP_INTERVAL: Duration = Duration::from_millis(10);
+/// A late grant makes up for at most this much time.
+pub const INTAKE_BURST: Duration = Duration::from_millis(100);
+/// The most bytes of a body that a connection gets in one turn.
+pub const INTAKE_REQUEST_BYTES_MAX: u64 = 128 << 10;
+/// The lowest limit, in bytes a second.
+pub const INTAKE_RATE_MIN: u64 = 8 << 10;
+/// The limit ends when the senders have been few for this long, or none has waited.
+pub const INTAKE_UNUSED_MAX: Duration = Duration::from_secs(5);
+/// After a limit that did not help, the next one waits this long. The wait doubles up to `INTAKE_BACKOFF_MAX`.
+pub const INTAKE_BACKOFF_FIRST: Duration = Duration::from_secs(5);
+/// The longest wait between two attempts to limit uploads.
+pub const INTAKE_BACKOFF_MAX: Duration = Duration::from_secs(640);
+/// A sender that waits for its turn gets a keepalive this often: before it would ping, and seldom enough for hundreds.
+pub const INTAKE_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// What the kernel takes in for a connection that is not read, by Linux's default.
+pub const SOCKET_BUFFER_BYTES: u64 = 128 << 10;
+/// The largest TLS record, with room for the overhead of the records before it.
+pub const TLS_RECORD_BYTES: u64 = 17 << 10;
+
 /// While this many items wait for a core, further ones that may be lost are refused.
 pub const MESH_LOSSY_ITEMS_MAX: usize = 16 << 10;
 /// The most items that can wait for a core. The protocol between cores keeps those that must not be lost far below

@@ -28,8 +28,8 @@ use crate::connection::{ConnectionEnd, TcpConnection};
 use crate::dial::{DialError, DialedConnection, PacketSize, connect_with, open};
 use crate::handshake::{ExpectedPeer, TlsKeys};
 use crate::limits::{
-    ALIVE_TIME, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN, SLACK_ROUND_TRIPS, STALL_CHECK_INTERVAL, STALL_TIMEOUT,
-    SendQueueLimits,
+    ALIVE_TIME, INTAKE_DELAY_AGE_MAX, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN, SLACK_ROUND_TRIPS, STALL_CHECK_INTERVAL,
+    STALL_TIMEOUT, SendQueueLimits,
 };
 use crate::mtu_probe;
 use crate::peer_addresses::PeerAddresses;
@@ -282,6 +282,28 @@ impl Peers {
     /// Bytes queued for a connection, bodies included.
     pub fn queued_bytes(&self, to: CoreAddress, lane: Lane) -> u64 {
         self.inner.connections.borrow().get(&(to, lane)).map_or(0, |peer| peer.send_queue.queued_bytes())
+    }
+
+    /// How long packets wait in queues on the way to the least delayed node and back, as the kernel has measured it. A
+    /// queue that all paths share is at this node's own port. `None` if no node has acknowledged anything lately.
+    pub fn queueing_delay(&self) -> Option<Duration> {
+        // For each node: the connection with the newest acknowledgement, and the shortest round trip of any.
+        let mut paths: HashMap<NodeId, (TcpState, Duration)> = HashMap::new();
+        for peer in self.inner.connections.borrow().values() {
+            // A connection that was opened during the congestion has never seen the empty path. This one is the oldest.
+            let is_first = peer.lane == Lane::Control && peer.to.core == CoreId(0);
+            if !is_first && matches!(peer.sending.get(), SendState::Idle) {
+                continue;
+            }
+            let Some(state) = peer.state() else { continue };
+            let (newest, shortest) = paths.entry(peer.to.node).or_insert((state, state.round_trip_min));
+            *shortest = state.round_trip_min.min(*shortest);
+            if state.since_acknowledged < newest.since_acknowledged {
+                *newest = state;
+            }
+        }
+        let measured = paths.values().filter(|(newest, _)| newest.since_acknowledged <= INTAKE_DELAY_AGE_MAX);
+        measured.map(|(newest, shortest)| newest.round_trip.saturating_sub(*shortest)).min()
     }
 
     /// Counts so far.

@@ -21,6 +21,7 @@ use proto::frame::{BodyMismatch, BodyPrefix, FRAME_HEADER_BYTES, FrameHeader, Fr
 use proto::limits::{BLOCK_BYTES, CHUNK_HEADER_BYTES};
 
 use crate::credit::{CreditGuard, CreditMeter};
+use crate::intake::IntakeShare;
 use crate::limits::{BODY_COPIED_BYTES_MAX, PIECE_BYTES, READ_AHEAD_BYTES, READ_AHEAD_CHUNK_BYTES};
 pub use crate::read_error::ReadError;
 use crate::stream::SharedStream;
@@ -133,6 +134,12 @@ impl FrameReader {
         self
     }
 
+    /// From its first body on, reads only as fast as `share` permits.
+    pub fn with_intake(mut self, share: IntakeShare) -> FrameReader {
+        self.input.intake = Some(share);
+        self
+    }
+
     /// A frame that has begun must get another byte within `timeout` instead of `FRAME_TIMEOUT`.
     pub fn with_frame_timeout(mut self, timeout: Duration) -> FrameReader {
         self.input.timeout = timeout;
@@ -140,7 +147,8 @@ impl FrameReader {
     }
 
     /// While frames are slow to arrive, or one follows the other without a pause, calls `on_keepalive` every
-    /// `READER_KEEPALIVE_INTERVAL` with the bytes that arrived, if any did.
+    /// `READER_KEEPALIVE_INTERVAL` with the bytes that arrived, if any did. While it waits for its `with_intake`, calls
+    /// it with 0 every `INTAKE_KEEPALIVE_INTERVAL`.
     pub fn with_keepalive(mut self, on_keepalive: impl Fn(u64) + 'static) -> FrameReader {
         self.input.on_keepalive = Some(Box::new(on_keepalive));
         self
@@ -175,6 +183,9 @@ impl FrameReader {
             0 => None,
             length => {
                 self.large_bodies = length > BODY_COPIED_BYTES_MAX;
+                if let Some(intake) = &mut self.input.intake {
+                    intake.on_body();
+                }
                 Some(self.take_body(&header, meta_at, buffers, credit).await?)
             }
         };
@@ -268,7 +279,7 @@ impl FrameReader {
         while body.filled < length {
             let filled = body.filled;
             let piece = &mut body.buffer().as_mut()[CHUNK_HEADER_BYTES..][filled..length.min(filled + PIECE_BYTES)];
-            let read = self.input.read(piece).await?;
+            let read = self.input.read_body(piece).await?;
             sums.update(&piece[..read]);
             body.filled += read;
             if read == 0 && !std::mem::replace(&mut is_slow, true) {

@@ -58,21 +58,37 @@ impl SharedStream {
 
     /// Reads some bytes. 0 means that the other end has closed, or that `into` is empty.
     pub(crate) fn poll_read(&self, context: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
-        let Some(secure) = &self.secure else { return self.poll_receive(context, into) };
+        self.poll_read_upto(context, into, u64::MAX)
+    }
+
+    /// As `poll_read`, but `received` does not grow beyond `received_max`. `Pending` for that reason wakes nobody.
+    pub(crate) fn poll_read_upto(
+        &self,
+        context: &mut Context<'_>,
+        into: &mut [u8],
+        received_max: u64,
+    ) -> Poll<io::Result<usize>> {
+        let Some(secure) = &self.secure else { return self.poll_receive(context, into, received_max) };
         let tls = &mut secure.borrow_mut().tls;
         loop {
             let read = tls.read(into)?;
             if read > 0 || into.is_empty() {
                 return Poll::Ready(Ok(read));
             }
-            match ready!(self.poll_receive(context, tls.receive_buffer()))? {
+            match ready!(self.poll_receive(context, tls.receive_buffer(), received_max))? {
                 0 => return Poll::Ready(Ok(0)),
                 received => tls.on_received(received),
             }
         }
     }
 
-    fn poll_receive(&self, context: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
+    fn poll_receive(&self, context: &mut Context<'_>, into: &mut [u8], received_max: u64) -> Poll<io::Result<usize>> {
+        let allowed = received_max - self.received.get();
+        if allowed == 0 {
+            return Poll::Pending;
+        }
+        let length = allowed.min(into.len() as u64) as usize;
+        let into = &mut into[..length];
         let received = ready!(Pin::new(&mut *self.tcp.borrow_mut()).poll_read(context, into))?;
         self.received.set(self.received.get() + received as u64);
         traffic::count_received(received, self.is_peer);
@@ -121,6 +137,13 @@ impl SharedStream {
     /// See `poll_read`.
     pub(crate) async fn read(&self, into: &mut [u8]) -> io::Result<usize> {
         poll_fn(|context| self.poll_read(context, into)).await
+    }
+
+    /// Whether its bytes pass a network port: the other end is neither a socket pair nor on this machine.
+    pub(crate) fn is_remote(&self) -> bool {
+        let tcp = self.tcp.borrow();
+        let (Ok(own), Ok(other)) = (tcp.local_addr(), tcp.peer_addr()) else { return false };
+        own.ip() != other.ip() && !other.ip().to_canonical().is_loopback()
     }
 
     /// The kernel's TCP state; `None` for a socket pair.

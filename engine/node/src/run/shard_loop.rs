@@ -21,6 +21,7 @@ use proto::discards::{DiscardReason, Discards};
 use proto::ids::CoreId;
 use proto::time::Timestamp;
 
+use crate::clients::intake;
 use crate::core::Core;
 use crate::core::clock::Ticker;
 use crate::limits::{CLOCK_INPUTS, HANG_POLL_INTERVAL, TURN_INPUTS_MAX, TURN_TIME_MAX};
@@ -135,6 +136,7 @@ async fn send_ticks(core: &Core) -> io::Result<Infallible> {
         let traffic = SocketTraffic::take();
         core.meter.on_traffic(traffic);
         let SocketTraffic { received, from_nodes, sent, .. } = traffic;
+        intake::on_tick(core, from_nodes);
         if received + sent > 0 {
             core.inputs.push(Input::Transferred(NetworkBytes { received, from_nodes, sent }));
         }

@@ -15,8 +15,8 @@ use disk::snapshot_files::newest_in_parts;
 use disk::{ChunkFiles, DataDir, LogDevice, PageFolder, SmallFiles, SnapshotFiles};
 use executor::PinnedCpu;
 use transport::{
-    BoundPort, Listener, MeshEndpoint, PeerEvent, PeerIdentity, Peers, TaskSet, TlsKeys, sleep, with_timeout,
-    yield_to_io,
+    BoundPort, CoreIntake, Listener, MeshEndpoint, NodeIntake, PeerEvent, PeerIdentity, Peers, TaskSet, TlsKeys, sleep,
+    with_timeout, yield_to_io,
 };
 
 use logic::group::consensus::RecoveryPlan;
@@ -90,6 +90,7 @@ pub(crate) struct CoreStart {
     pub(crate) keys: Option<TlsKeys>,
     pub(crate) key_file: Option<PathBuf>,
     pub(crate) connections: ConnectionCounts,
+    pub(crate) intake: NodeIntake,
     /// Part of the memory for uploads that one client may use.
     pub(crate) client_percent: u8,
     /// Why this node must not start if it has peers. Checked after recovery, since the log may name members that the
@@ -135,6 +136,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         keys,
         key_file,
         connections,
+        intake,
         client_percent,
         volatile_storage_error,
         ready,
@@ -213,6 +215,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         group: files.group,
 
         shares,
+        intake: CoreIntake::new(intake, me.core),
         slow_chunks: SlowChunks::new(client_percent),
         keys,
         connections: TaskSet::new(),
@@ -392,6 +395,7 @@ fn peer_events(
 /// Starts the tasks that run as long as the core does.
 fn spawn_background_tasks(core: &Rc<Core>, small: Option<SmallFiles>) {
     core.spawn_background("tick", shard_loop::tick(core.clone()));
+    core.spawn_background("intake", clients::intake::pace(core.clone()));
     core.spawn_background("mesh", mesh::receive(core.clone()));
     for lane in [Lane::Store, Lane::Fetch] {
         core.spawn_background("parcels", mesh::deliver_lane(core.clone(), lane));

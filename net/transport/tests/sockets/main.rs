@@ -4,6 +4,7 @@
 
 mod bodies;
 mod hostile;
+mod intake;
 mod listener;
 mod meshes;
 mod peers;
