@@ -37,6 +37,7 @@ use proto::refusal::Refusal;
 use proto::versions::Version;
 
 use self::handover::Handover;
+use self::intake::BeginGate;
 use self::proxy::{Proxy, ProxyClient};
 use self::upload_buffers::{ClientBuffer, UploadBuffers};
 use crate::core::balancer::Assignment;
@@ -165,8 +166,11 @@ pub(crate) async fn serve(core: Rc<Core>, client: NewClient) {
         None => Some(ProxyClient { stream: connection.raw(), caller, version }),
         Some(_) => None,
     };
-    let reading =
-        or(read(&core, registered, &send_queue, reader, &upload, proxyable), send_credit(&core, &send_queue, &meter));
+    let gate = BeginGate::new(meter.clone());
+    let reading = or(
+        read(&core, registered, &send_queue, reader, &upload, gate, proxyable),
+        send_credit(&core, &send_queue, &meter),
+    );
     let revoked = async {
         match forwarded {
             Some(forwarded) => or(forwarded.until_invalid(&core, proxy_key), distrusted).await,
@@ -233,6 +237,7 @@ async fn read(
     send_queue: &SendQueue,
     mut reader: FrameReader,
     upload: &UploadBuffers<'_>,
+    mut gate: BeginGate,
     mut proxyable: Option<ProxyClient>,
 ) -> ReadError {
     let conn = registered.conn;
@@ -272,6 +277,7 @@ async fn read(
         }
         if matches!(message, ClientRequest::Begin(_) | ClientRequest::Bundle(_)) {
             core.meter.on_arrival(conn);
+            gate.pass(core).await;
         }
         if let ClientRequest::Peek { .. } = &message {
             // One chunk at a time, so that a client which does not read cannot fill the memory.

@@ -2,13 +2,14 @@
 
 use std::rc::Rc;
 
-use transport::limits::INTAKE_STEP_INTERVAL;
-use transport::sleep;
+use transport::limits::{INTAKE_KEEPALIVE_INTERVAL, INTAKE_STEP_INTERVAL};
+use transport::{CreditMeter, sleep};
 
 use logic::io::events::Input;
 use logic::io::limits::TICK;
 use logic::io::traffic::NetworkBytes;
 use proto::ids::CoreId;
+use proto::time::Timestamp;
 
 use crate::core::Core;
 
@@ -35,6 +36,37 @@ pub(crate) async fn pace(core: Rc<Core>) {
         core.ticked.until_true(|| core.intake.is_limited()).await;
         sleep(INTAKE_STEP_INTERVAL).await;
         step(&core);
+    }
+}
+
+/// Prepares the announcements of one connection's images for the limit.
+///
+/// The bytes of an image follow its `Begin` at once. If that is refused, its repetition waits behind them for several
+/// turns, and the leader would give the image up for the sake of later ones.
+pub(crate) struct BeginGate {
+    meter: CreditMeter,
+    keepalive_due: Timestamp,
+}
+
+impl BeginGate {
+    pub(crate) fn new(meter: CreditMeter) -> BeginGate {
+        BeginGate { meter, keepalive_due: Timestamp::ZERO }
+    }
+
+    /// Call it before logic gets a `Begin` or a bundle.
+    pub(crate) async fn pass(&mut self, core: &Core) {
+        if !core.intake.is_limited() {
+            return;
+        }
+        let now = core.clock.mono();
+        if now >= self.keepalive_due {
+            // A sender that knows its connection to be slow repeats a refused image on a new one.
+            self.keepalive_due = now + INTAKE_KEEPALIVE_INTERVAL;
+            self.meter.keepalive();
+        }
+        // A late heartbeat is not worth that new connection.
+        let has_leader = || core.membership.view().has_leader;
+        core.ticked.until_true(|| has_leader() || core.clock.mono() >= now + INTAKE_KEEPALIVE_INTERVAL).await;
     }
 }
 
