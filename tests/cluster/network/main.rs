@@ -11,6 +11,7 @@
 //! Without any of these arguments nothing is run.
 
 mod addresses;
+mod crowds;
 mod emulation;
 mod far;
 mod hosts;
@@ -102,6 +103,7 @@ const SCENARIOS: &[Scenario] = &[
     slow("satellite-send", |context| slow::satellite(context, TransferKind::Send)),
     slow("satellite-inbox", |context| slow::satellite(context, TransferKind::Inbox)),
     slow("far-nodes", far::far_nodes),
+    slow("many-senders", crowds::many_senders),
     slow("512kbit-send", |context| slow::mobile(context, TransferKind::Send, LinkProfile::mobile(512))),
     slow("512kbit-inbox", |context| slow::mobile(context, TransferKind::Inbox, LinkProfile::mobile(512))),
     slow("cut-send", |context| slow::interrupted(context, TransferKind::Send, Break::Cut)),
