@@ -88,9 +88,8 @@ fn copies_leave_a_full_node_without_a_command() {
 
 #[test]
 fn busy_inbox_uses_all_nodes() {
-    // These have one drive. Two would keep up with one sender. Known gap: with seed 3, which has one drive too, a late
-    // holder is replaced and the images are not spread.
-    for seed in [2, 5, 7, 8, 10, 12] {
+    // These have one drive. Two would keep up with one sender.
+    for seed in [2, 3, 5, 7, 8, 10, 12] {
         world(seed, 5, 1 << 20).busy_inbox_is_spread();
     }
 }

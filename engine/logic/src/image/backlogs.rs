@@ -1,5 +1,6 @@
 //! Detects holders that fall behind one ingest. While a home is among them, its images are spread over all nodes by
-//! their ids. Only a late holder counts: on a saturated network, spreading would add bytes.
+//! their ids; for another holder, only the further copies are. Only a late holder counts: on a
+//! saturated network, spreading would add bytes.
 
 use std::time::Duration;
 
@@ -41,6 +42,10 @@ impl HolderBacklogs {
         let behind = self.ticks.iter().filter(|(_, ticks)| **ticks >= TICKS_MIN);
         self.until.extend(behind.map(|(holder, _)| (*holder, now.mono + SPREAD_TIME)));
         self.until.retain(|_, until| now.mono < *until);
+    }
+
+    pub fn is_any_behind(&self) -> bool {
+        !self.until.is_empty()
     }
 
     pub fn is_behind(&self, holder: NodeId) -> bool {

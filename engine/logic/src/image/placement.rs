@@ -6,6 +6,7 @@
 //! | an inbox | its home, to which the sender has moved | the next nodes on the inbox's ring |
 //! | a pool | the node at which it arrives | by the image's id |
 //! | either, if that node is filling or behind | by the image's id | the same |
+//! | an inbox, if one of those next nodes is behind | its home | by the image's id |
 
 use std::borrow::Cow;
 
@@ -28,6 +29,8 @@ pub(super) struct ImagePlacement {
     inboxes: Option<Vec<String>>,
     /// The image is placed by its id, because its home lacks space or falls behind.
     is_spread: bool,
+    /// Its further copies are, because one of the nodes that would store them falls behind.
+    spreads_copies: bool,
     /// If the image is for a pool, this node may keep a copy.
     may_stay: bool,
     /// Nodes that have refused the image for lack of space.
@@ -53,12 +56,15 @@ impl ImagePlacement {
             fill_level(&cx.view.capacities, home.node) > FillLevel::Low || backlogs.is_behind(home.node)
         };
         let is_spread = cx.view.ring.home(&queue).is_some_and(is_busy);
+        let spreads_copies = backlogs.is_any_behind()
+            && cx.view.ring.successors(&queue).take(cx.view.copies.into()).any(|next| backlogs.is_behind(next.node));
         // If an upload of several chunks is resumed elsewhere, only a holder that its id leads to can tell where it
         // began.
         let is_found_again = begin.fingerprint.length <= CHUNK_BYTES_MAX as u64 || cx.view.copies > 1 && !begin.resumes;
         ImagePlacement {
             inboxes,
             is_spread,
+            spreads_copies,
             may_stay: is_found_again && !backlogs.is_behind(cx.me.node),
             full: Vec::new(),
         }
@@ -155,7 +161,11 @@ impl HolderSelector<'_, '_> {
     }
 
     fn next_matching(&self, holders: &[NodeId], is_good: impl Fn(&Member) -> bool) -> Option<&Member> {
-        let queue = self.ring_key(&self.placement.receivers(self.begin)[0]);
+        let queue = if self.placement.spreads_copies {
+            self.begin.image.to_string().into()
+        } else {
+            self.ring_key(&self.placement.receivers(self.begin)[0])
+        };
         next_holder_with_space(&self.cx.view.ring, &self.cx.view.capacities, &queue, holders, is_good)
     }
 
