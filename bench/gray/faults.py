@@ -21,17 +21,18 @@ FRAME_SECONDS = 0.5
 class Camera:
     """A live source, through `helio send --frames`."""
 
-    def __init__(self, site: Site, name: str, node: int, to: str, size: int) -> None:
+    def __init__(self, site: Site, name: str, node: int, to: str, size: int, every: float = FRAME_SECONDS, knows_all: bool = False) -> None:
         self.node = node
+        self.every = every
         self.accepted: list[float] = []
-        command = site.sender(name, node, f"- --frames --json --to {to}")
+        command = site.sender(name, node, f"- --frames --json --to {to}", knows_all)
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
         threading.Thread(target=self.film, args=(size,), daemon=True).start()
 
     def film(self, size: int) -> None:
         assert self.process.stdin and self.process.stdout
         while True:
-            due = time.monotonic() + FRAME_SECONDS
+            due = time.monotonic() + self.every
             self.process.stdin.write(png(size))
             self.process.stdin.flush()
             if "image" in json.loads(self.process.stdout.readline()):
@@ -56,7 +57,7 @@ def takes(cameras: list[Camera], meanwhile: Callable[[], object]) -> list[Take]:
     found = []
     for camera in cameras:
         times = [began, *(at for at in camera.accepted if began < at <= ended), ended]
-        found.append(Take((len(times) - 2) * FRAME_SECONDS / (ended - began), max(b - a for a, b in zip(times, times[1:]))))
+        found.append(Take((len(times) - 2) * camera.every / (ended - began), max(b - a for a, b in zip(times, times[1:]))))
     return found
 
 

@@ -43,8 +43,8 @@ class Site:
         shell("ip link set switch mtu 1500 up")
         self.helio("register detect --pool --timeout 90")
         self.helio("keys client cameras --send-as 'camera*' --send-to '*' --s3")
-        leader = int(str(self.status()["leader"]).lstrip("n"))
-        self.victim = leader if options.at == "leader" else leader % len(NODES) + 1
+        self.leader = int(str(self.status()["leader"]).lstrip("n"))
+        self.victim = self.leader if options.at == "leader" else self.leader % len(NODES) + 1
 
     def plug_in(self, node: int) -> None:
         shell(f"ip netns add n{node} && ip link add port{node} mtu 9000 type veth peer name eth0 mtu 9000 netns n{node}")
@@ -92,8 +92,10 @@ class Site:
         rule = f"root tbf rate {mbit}mbit burst 32k latency 50ms"
         shell(f"tc qdisc replace dev port{node} {rule} && tc -n n{node} qdisc replace dev eth0 {rule}")
 
-    def sender(self, name: str, node: int, arguments: str) -> list[str]:
-        common = f"--from camera-{name} --key cameras.pem --timeout never --nodes {host(node)}:{CLIENT_PORT}"
+    def sender(self, name: str, node: int, arguments: str, knows_all: bool = False) -> list[str]:
+        known = [node, *(other for other in NODES if knows_all and other != node)]
+        addresses = ",".join(f"{host(other)}:{CLIENT_PORT}" for other in known)
+        common = f"--from camera-{name} --key cameras.pem --timeout never --nodes {addresses}"
         return [self.options.sender or self.options.helio, "send", *arguments.split(), *common.split()]
 
     def connections(self) -> set[tuple[int, str, str]]:
