@@ -7,6 +7,7 @@ use crate::copies::HolderSet;
 use crate::discards::Discards;
 use crate::ids::NodeId;
 use crate::load::NodeLoad;
+use crate::paths::PathEvidence;
 use crate::refusal::Refusal;
 
 /// Items of `NodeCondition::shortages`, and of `NodeCondition::missing_files`.
@@ -94,6 +95,8 @@ pub struct NodeCondition {
     /// How far its machine's clock is ahead of the majority's; negative if it is behind. 0 if they agree, or it knows
     /// of no majority.
     pub clock_ahead_ms: i64,
+    /// What its paths to other nodes show; `None` from a node that does not measure that.
+    pub paths: Option<PathEvidence>,
 }
 
 /// What is left to repair, and how fast that goes.

@@ -37,6 +37,7 @@ pub mod load;
 pub mod log_checksum;
 pub mod name;
 pub mod pages;
+pub mod paths;
 pub mod peer;
 mod pool_stages;
 pub mod pools;

@@ -328,11 +328,13 @@ pub enum PeerMessage {
         /// As this cluster calls them: `gallery@east`.
         receivers: Vec<String>,
     },
-    /// To the leader: this node is held up by its disks or by pauses. Healthy nodes do not send it.
+    /// To the leader: this node is held up by its disks, pauses or network, or is far away. Other nodes do not send it.
     #[wire(kind = 0x041a)]
     Lag {
         /// For how long, typically, since its last report.
         lag_us: u64,
+        /// The round trip of most of its paths; 0 before `Version::PATHS`.
+        delay_us: u64,
     },
     /// Answers `Fetch`: this node cannot send the chunk.
     #[wire(kind = 0x040e)]
@@ -369,6 +371,13 @@ pub enum PeerMessage {
         nodes_peak: u64,
         /// Its clocks; `None` from a node that does not say.
         clock: Option<ClockReading>,
+        /// Whether its own load may be delaying and dropping its packets. This and the next two are hints, too.
+        #[wire(name = port_full)]
+        is_port_full: bool,
+        /// See `PacketCounts`: what it has sent to the node that it answers.
+        packets_sent: u64,
+        /// How many of those were lost.
+        packets_lost: u64,
     },
     /// A node that receives a snapshot asks for a page that its root lists.
     #[wire(kind = 0x0423, table = PageAsk)]

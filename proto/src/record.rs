@@ -243,6 +243,14 @@ pub enum RecordBody {
         /// That of the present term.
         election: Election,
     },
+    /// A node is much further from the others than they are from each other, or no longer.
+    Far {
+        node: NodeId,
+        /// Its incarnation.
+        incarnation: Incarnation,
+        /// Whether it is used last from now on.
+        far: bool,
+    },
 }
 
 impl RecordBody {

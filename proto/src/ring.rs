@@ -39,6 +39,9 @@ pub struct Member {
     pub up: bool,
     /// Whether it is much slower than the others. Then it comes after them for every client.
     pub slow: bool,
+    /// Whether it is much further from the others than they are from each other. Then it comes after them, but before
+    /// slow nodes.
+    pub far: bool,
     /// Whether it votes in the consensus group; the others are observers.
     pub voter: bool,
     /// Its share of the clients, compared with the other members'. With 0, it serves clients only if no other node is
@@ -64,6 +67,7 @@ impl Member {
             cores: 1,
             up: true,
             slow: false,
+            far: false,
             voter: true,
             weight: 1,
             zone: String::new(),
@@ -76,6 +80,16 @@ impl Member {
     /// The core of this node that is responsible for `client`.
     pub fn core_for(&self, client: &str) -> CoreAddress {
         CoreAddress { node: self.node, core: serving_core(client, self.cores) }
+    }
+
+    /// Whether it leads, stores and serves only if the others cannot.
+    pub fn is_avoided(&self) -> bool {
+        self.slow || self.far
+    }
+
+    /// Members of a lower tier come first for every client.
+    fn tier(&self) -> u8 {
+        if self.slow { 2 } else { u8::from(self.far) }
     }
 
     fn contact(&self) -> NodeContact {
@@ -176,6 +190,11 @@ impl Ring {
         self.members.iter().filter(|member| member.slow).map(|member| member.node)
     }
 
+    /// The members that are slow or far away, ascending.
+    pub fn avoided(&self) -> impl Iterator<Item = NodeId> {
+        self.members.iter().filter(|member| member.is_avoided()).map(|member| member.node)
+    }
+
     /// The members that are new or different since `older`, from which this ring came.
     pub fn changed_since(&self, older: &Ring) -> impl Iterator<Item = &Member> {
         let mut old = older.members.iter().peekable();
@@ -192,20 +211,19 @@ impl Ring {
     }
 
     /// The nodes that are up, in the order in which they are responsible for `client`: the home first. As far as
-    /// possible, each is in another zone than those just before it. Slow nodes come after the others, and those without
-    /// a seat last.
+    /// possible, each is in another zone than those just before it. Far nodes come after the others, then slow ones, and
+    /// those without a seat last.
     pub fn successors(&self, client: &str) -> impl Iterator<Item = &Member> {
-        let seated = |slow: bool| {
+        let seated = move |tier: u8| {
             let all = Successors { walk: SeatWalk::new(self, client), choice: Vec::new(), zones: Vec::new() };
-            all.filter(move |member| member.slow == slow)
+            all.filter(move |member| member.tier() == tier)
         };
-        let fast = seated(false);
-        let slow = seated(true);
+        let fast = seated(0);
         let first = hash(client, NAME_SEED) as usize % self.members.len().max(1);
         let all = self.members[first..].iter().chain(&self.members[..first]).map(|member| &**member);
-        // The second walk is long, and few rings need it.
-        let slow = std::iter::once(slow).filter(|_| self.slow().next().is_some()).flatten();
-        fast.chain(slow).chain(all.filter(|member| member.weight == 0)).filter(|member| member.up)
+        // Further walks are long, and few rings need them.
+        let tiers = [1, 2].into_iter().filter(|tier| self.members.iter().any(|member| member.tier() == *tier));
+        fast.chain(tiers.flat_map(seated)).chain(all.filter(|member| member.weight == 0)).filter(|member| member.up)
     }
 
     /// The node that should store the next copy of an image for `client`, if `holders` store one: the first successor
@@ -230,7 +248,7 @@ impl Ring {
     pub fn home(&self, client: &str) -> Option<&Member> {
         let first = pick(hash(client, NAME_SEED), self.seats.len() as u32).map(|seat| self.seats[seat as usize]);
         match first.and_then(|position| self.members.get(position as usize)) {
-            Some(member) if member.up && !member.slow => Some(member), // Nearly always.
+            Some(member) if member.up && !member.is_avoided() => Some(member), // Nearly always.
             _ => self.successors(client).next(),
         }
     }
@@ -252,11 +270,13 @@ impl Ring {
     }
 
     /// The share of the clients that each node is home of, in the order of `members`. A node that is down has 0, and so
-    /// has a slow one while others are left. The sum is 1 if any node with a seat is up.
+    /// has a slow or far one while others are left. The sum is 1 if any node with a seat is up.
     pub fn shares(&self) -> impl Iterator<Item = (NodeId, f64)> {
-        let has_fast = self.members.iter().any(|member| member.up && !member.slow && member.weight > 0);
-        let weight =
-            move |member: &Member| if member.up && !(member.slow && has_fast) { f64::from(member.weight) } else { 0.0 };
+        let seated = self.members.iter().filter(|member| member.up && member.weight > 0);
+        let best = seated.map(|member| member.tier()).min();
+        let weight = move |member: &Member| {
+            if member.up && Some(member.tier()) == best { f64::from(member.weight) } else { 0.0 }
+        };
         let all: f64 = self.members.iter().map(|member| weight(member)).sum();
         self.members.iter().map(move |member| (member.node, weight(member) / all.max(1.0)))
     }

@@ -17,6 +17,7 @@ impl RecordBody {
             RecordBody::ChangeHistory(change) => change.min_version(),
             // A timeline's election needs no gate: until that version is enabled, no state keeps it.
             RecordBody::Elected { .. } => Version::ELECTIONS,
+            RecordBody::Far { .. } => Version::PATHS,
             _ => Version::BASE,
         }
     }

@@ -28,6 +28,8 @@ impl Version {
     pub const WHOLE_PATHS: Version = Version(14);
     /// The cluster remembers its elections, and a leader that hands over says why.
     pub const ELECTIONS: Version = Version(14);
+    /// Nodes judge their paths by loss, jitter and delay, and one can be marked as far away.
+    pub const PATHS: Version = Version(14);
     /// Small images travel in bundles.
     pub const BUNDLES: Version = Version(14);
     /// This program.

@@ -374,6 +374,7 @@ impl ShardStages {
                 }
             }
             Input::Transferred(carried) => self.traffic.bytes += carried,
+            Input::PathMeasured(node, sample) => self.traffic.add_tcp(node, sample),
             Input::PeerStalled { node } => cx.notify(CoreId(0), CoreNote::Stalled(node)),
             Input::PacketsTested { node, result } => {
                 self.group.as_mut().expect("only core 0 tests them").path_monitor.on_tested(cx, node, result);

@@ -32,6 +32,7 @@ use crate::limits::{
     STALL_TIMEOUT, SendQueueLimits,
 };
 use crate::mtu_probe;
+use crate::path_meter::{PathMeter, PathSample};
 use crate::peer_addresses::PeerAddresses;
 use crate::raw::RawStream;
 use crate::reader::{FrameReader, FreshBuffers, ReadError};
@@ -149,6 +150,7 @@ struct OutgoingPeer {
     send_queue: SendQueue,
     stream: RefCell<Option<SharedStream>>, // while it is connected
     sending: Cell<SendState>,
+    meter: RefCell<PathMeter>,
 }
 
 /// The state of a connection's sent bytes at the last check. An idle connection costs no system call.
@@ -162,6 +164,13 @@ enum SendState {
 impl OutgoingPeer {
     fn state(&self) -> Option<TcpState> {
         self.stream.borrow().as_ref()?.state()
+    }
+
+    fn sample_path(&self) -> Option<(NodeId, PathSample)> {
+        if self.lane != Lane::Control || matches!(self.sending.get(), SendState::Idle) {
+            return None;
+        }
+        Some((self.to.node, self.meter.borrow_mut().sample(&self.state()?)))
     }
 
     /// Whether packets have been on their way for `STALL_TIMEOUT` without any acknowledgement.
@@ -327,13 +336,17 @@ impl Peers {
         self.close(|peer| peer.to.node == node && peer.lane != Lane::Control);
     }
 
-    /// Closes the connections whose packets get no acknowledgement. Call it often.
-    pub fn close_stalled(&self) {
+    /// Closes the connections whose packets get no acknowledgement, and samples the control connections that are in
+    /// use. Call it often; it does so every `STALL_CHECK_INTERVAL`.
+    pub fn check_connections(&self) -> Vec<(NodeId, PathSample)> {
         let now = Instant::now();
-        if now >= self.next_stall_check.get() {
-            self.next_stall_check.set(now + STALL_CHECK_INTERVAL);
-            self.close(|peer| peer.check_stall(now));
+        if now < self.next_stall_check.get() {
+            return Vec::new();
         }
+        self.next_stall_check.set(now + STALL_CHECK_INTERVAL);
+        let samples = self.inner.connections.borrow().values().filter_map(|peer| peer.sample_path()).collect();
+        self.close(|peer| peer.check_stall(now));
+        samples
     }
 
     /// Closes the connections to `node` that a firewall may have forgotten: those without a recent acknowledgement.
@@ -408,6 +421,7 @@ impl Peers {
             send_queue: SendQueue::new(limits),
             stream: RefCell::default(),
             sending: Cell::new(SendState::Idle),
+            meter: RefCell::default(),
         });
         let inner = Rc::downgrade(&self.inner);
         peer.send_queue.on_writable(move |_| {
@@ -585,6 +599,7 @@ async fn serve_connection(
     let stream = connection.stream();
     let send_queue = &peer.send_queue;
     peer.stream.replace(Some(stream.clone()));
+    peer.meter.take();
     send_queue.restart(credit);
     let end = connection
         .serve_keeping_queue(send_queue, or(receive_credit(&mut reader, send_queue, credit, on_keepalive), moved))

@@ -22,6 +22,11 @@ pub(crate) struct TcpState {
     pub is_congested: bool,
     /// The payload of a full packet.
     pub segment_bytes: u32,
+    /// Packets with data, retransmissions included.
+    pub sent_packets: u32,
+    /// Retransmissions, without those that the peer has reported as duplicates.
+    pub lost_packets: u32,
+    pub acknowledged_bytes: u64,
 }
 
 /// What the bytes in the kernel wait for.
@@ -63,6 +68,9 @@ impl TcpState {
             since_acknowledged: Duration::from_millis(info.tcpi_last_ack_recv.into()),
             round_trip: Duration::from_micros(info.tcpi_rtt.into()),
             segment_bytes: info.tcpi_snd_mss,
+            sent_packets: info.tcpi_data_segs_out,
+            lost_packets: info.tcpi_total_retrans.wrapping_sub(info.tcpi_dsack_dups),
+            acknowledged_bytes: info.tcpi_bytes_acked,
         })
     }
 }

@@ -83,7 +83,9 @@ impl RecordBody {
                 voters(nodes)
             }
             RecordBody::Leave { node: id, leaving } => leaves(*id, *leaving),
-            RecordBody::Removed { node: id, .. } | RecordBody::Slow { node: id, .. } => node("node", *id),
+            RecordBody::Removed { node: id, .. }
+            | RecordBody::Slow { node: id, .. }
+            | RecordBody::Far { node: id, .. } => node("node", *id),
             RecordBody::Dropped { inbox: id, upto: _, unregister: _ } => inbox(*id),
             RecordBody::Refused { image: id, .. } => image(*id),
             RecordBody::ChangeLink(change) => link_change(change),

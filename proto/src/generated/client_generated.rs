@@ -12594,6 +12594,7 @@ impl<'a> Condition<'a> {
   pub const VT_WALL_MS: ::flatbuffers::VOffsetT = 62;
   pub const VT_LOAD: ::flatbuffers::VOffsetT = 64;
   pub const VT_CLOCK_AHEAD_MS: ::flatbuffers::VOffsetT = 66;
+  pub const VT_PATHS: ::flatbuffers::VOffsetT = 68;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -12615,6 +12616,7 @@ impl<'a> Condition<'a> {
     builder.add_in_one_zone(args.in_one_zone);
     builder.add_stranded(args.stranded);
     builder.add_unreadable(args.unreadable);
+    if let Some(x) = args.paths { builder.add_paths(x); }
     if let Some(x) = args.load { builder.add_load(x); }
     if let Some(x) = args.small_packets { builder.add_small_packets(x); }
     if let Some(x) = args.stalled_by { builder.add_stalled_by(x); }
@@ -12865,6 +12867,13 @@ impl<'a> Condition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<i64>(Condition::VT_CLOCK_AHEAD_MS, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn paths(&self) -> Option<Paths<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Paths>>(Condition::VT_PATHS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Condition<'_> {
@@ -12905,6 +12914,7 @@ impl ::flatbuffers::Verifiable for Condition<'_> {
      .visit_field::<u64>("wall_ms", Self::VT_WALL_MS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<Load>>("load", Self::VT_LOAD, false)?
      .visit_field::<i64>("clock_ahead_ms", Self::VT_CLOCK_AHEAD_MS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Paths>>("paths", Self::VT_PATHS, false)?
      .finish();
     Ok(())
   }
@@ -12942,6 +12952,7 @@ pub struct ConditionArgs<'a> {
     pub wall_ms: u64,
     pub load: Option<::flatbuffers::WIPOffset<Load<'a>>>,
     pub clock_ahead_ms: i64,
+    pub paths: Option<::flatbuffers::WIPOffset<Paths<'a>>>,
 }
 impl<'a> Default for ConditionArgs<'a> {
   #[inline]
@@ -12979,6 +12990,7 @@ impl<'a> Default for ConditionArgs<'a> {
       wall_ms: 0,
       load: None,
       clock_ahead_ms: 0,
+      paths: None,
     }
   }
 }
@@ -13117,6 +13129,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConditionBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<i64>(Condition::VT_CLOCK_AHEAD_MS, clock_ahead_ms, 0);
   }
   #[inline]
+  pub fn add_paths(&mut self, paths: ::flatbuffers::WIPOffset<Paths<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Paths>>(Condition::VT_PATHS, paths);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ConditionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ConditionBuilder {
@@ -13170,6 +13186,154 @@ impl ::core::fmt::Debug for Condition<'_> {
       ds.field("wall_ms", &self.wall_ms());
       ds.field("load", &self.load());
       ds.field("clock_ahead_ms", &self.clock_ahead_ms());
+      ds.field("paths", &self.paths());
+      ds.finish()
+  }
+}
+pub enum PathsOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Paths<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Paths<'a> {
+  type Inner = Paths<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Paths<'a> {
+  pub const VT_ROUND_TRIP_US: ::flatbuffers::VOffsetT = 4;
+  pub const VT_JITTER_US: ::flatbuffers::VOffsetT = 6;
+  pub const VT_ADDED_DELAY_US: ::flatbuffers::VOffsetT = 8;
+  pub const VT_LOSS_PER_MILLE: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Paths { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PathsArgs
+  ) -> ::flatbuffers::WIPOffset<Paths<'bldr>> {
+    let mut builder = PathsBuilder::new(_fbb);
+    builder.add_added_delay_us(args.added_delay_us);
+    builder.add_jitter_us(args.jitter_us);
+    builder.add_round_trip_us(args.round_trip_us);
+    builder.add_loss_per_mille(args.loss_per_mille);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn round_trip_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Paths::VT_ROUND_TRIP_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn jitter_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Paths::VT_JITTER_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn added_delay_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Paths::VT_ADDED_DELAY_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn loss_per_mille(&self) -> u16 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u16>(Paths::VT_LOSS_PER_MILLE, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Paths<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("round_trip_us", Self::VT_ROUND_TRIP_US, false)?
+     .visit_field::<u64>("jitter_us", Self::VT_JITTER_US, false)?
+     .visit_field::<u64>("added_delay_us", Self::VT_ADDED_DELAY_US, false)?
+     .visit_field::<u16>("loss_per_mille", Self::VT_LOSS_PER_MILLE, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PathsArgs {
+    pub round_trip_us: u64,
+    pub jitter_us: u64,
+    pub added_delay_us: u64,
+    pub loss_per_mille: u16,
+}
+impl<'a> Default for PathsArgs {
+  #[inline]
+  fn default() -> Self {
+    PathsArgs {
+      round_trip_us: 0,
+      jitter_us: 0,
+      added_delay_us: 0,
+      loss_per_mille: 0,
+    }
+  }
+}
+
+pub struct PathsBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PathsBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_round_trip_us(&mut self, round_trip_us: u64) {
+    self.fbb_.push_slot::<u64>(Paths::VT_ROUND_TRIP_US, round_trip_us, 0);
+  }
+  #[inline]
+  pub fn add_jitter_us(&mut self, jitter_us: u64) {
+    self.fbb_.push_slot::<u64>(Paths::VT_JITTER_US, jitter_us, 0);
+  }
+  #[inline]
+  pub fn add_added_delay_us(&mut self, added_delay_us: u64) {
+    self.fbb_.push_slot::<u64>(Paths::VT_ADDED_DELAY_US, added_delay_us, 0);
+  }
+  #[inline]
+  pub fn add_loss_per_mille(&mut self, loss_per_mille: u16) {
+    self.fbb_.push_slot::<u16>(Paths::VT_LOSS_PER_MILLE, loss_per_mille, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PathsBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PathsBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Paths<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Paths<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Paths");
+      ds.field("round_trip_us", &self.round_trip_us());
+      ds.field("jitter_us", &self.jitter_us());
+      ds.field("added_delay_us", &self.added_delay_us());
+      ds.field("loss_per_mille", &self.loss_per_mille());
       ds.finish()
   }
 }

@@ -2204,6 +2204,7 @@ impl<'a> Member<'a> {
   pub const VT_ZONE: ::flatbuffers::VOffsetT = 20;
   pub const VT_LEAVING: ::flatbuffers::VOffsetT = 22;
   pub const VT_SLOW: ::flatbuffers::VOffsetT = 24;
+  pub const VT_FAR: ::flatbuffers::VOffsetT = 26;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2221,6 +2222,7 @@ impl<'a> Member<'a> {
     if let Some(x) = args.client_address { builder.add_client_address(x); }
     builder.add_incarnation(args.incarnation);
     builder.add_cores(args.cores);
+    builder.add_far(args.far);
     builder.add_slow(args.slow);
     builder.add_leaving(args.leaving);
     builder.add_weight(args.weight);
@@ -2307,6 +2309,13 @@ impl<'a> Member<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(Member::VT_SLOW, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn far(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Member::VT_FAR, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Member<'_> {
@@ -2326,6 +2335,7 @@ impl ::flatbuffers::Verifiable for Member<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("zone", Self::VT_ZONE, false)?
      .visit_field::<u8>("leaving", Self::VT_LEAVING, false)?
      .visit_field::<bool>("slow", Self::VT_SLOW, false)?
+     .visit_field::<bool>("far", Self::VT_FAR, false)?
      .finish();
     Ok(())
   }
@@ -2342,6 +2352,7 @@ pub struct MemberArgs<'a> {
     pub zone: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub leaving: u8,
     pub slow: bool,
+    pub far: bool,
 }
 impl<'a> Default for MemberArgs<'a> {
   #[inline]
@@ -2358,6 +2369,7 @@ impl<'a> Default for MemberArgs<'a> {
       zone: None,
       leaving: 0,
       slow: false,
+      far: false,
     }
   }
 }
@@ -2412,6 +2424,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> MemberBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<bool>(Member::VT_SLOW, slow, false);
   }
   #[inline]
+  pub fn add_far(&mut self, far: bool) {
+    self.fbb_.push_slot::<bool>(Member::VT_FAR, far, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> MemberBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     MemberBuilder {
@@ -2442,6 +2458,7 @@ impl ::core::fmt::Debug for Member<'_> {
       ds.field("zone", &self.zone());
       ds.field("leaving", &self.leaving());
       ds.field("slow", &self.slow());
+      ds.field("far", &self.far());
       ds.finish()
   }
 }

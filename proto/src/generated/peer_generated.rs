@@ -10933,6 +10933,7 @@ impl<'a> ::flatbuffers::Follow<'a> for Lag<'a> {
 
 impl<'a> Lag<'a> {
   pub const VT_LAG_US: ::flatbuffers::VOffsetT = 4;
+  pub const VT_DELAY_US: ::flatbuffers::VOffsetT = 6;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -10944,6 +10945,7 @@ impl<'a> Lag<'a> {
     args: &'args LagArgs
   ) -> ::flatbuffers::WIPOffset<Lag<'bldr>> {
     let mut builder = LagBuilder::new(_fbb);
+    builder.add_delay_us(args.delay_us);
     builder.add_lag_us(args.lag_us);
     builder.finish()
   }
@@ -10956,6 +10958,13 @@ impl<'a> Lag<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Lag::VT_LAG_US, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn delay_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Lag::VT_DELAY_US, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Lag<'_> {
@@ -10965,18 +10974,21 @@ impl ::flatbuffers::Verifiable for Lag<'_> {
   ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
     v.visit_table(pos)?
      .visit_field::<u64>("lag_us", Self::VT_LAG_US, false)?
+     .visit_field::<u64>("delay_us", Self::VT_DELAY_US, false)?
      .finish();
     Ok(())
   }
 }
 pub struct LagArgs {
     pub lag_us: u64,
+    pub delay_us: u64,
 }
 impl<'a> Default for LagArgs {
   #[inline]
   fn default() -> Self {
     LagArgs {
       lag_us: 0,
+      delay_us: 0,
     }
   }
 }
@@ -10989,6 +11001,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> LagBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_lag_us(&mut self, lag_us: u64) {
     self.fbb_.push_slot::<u64>(Lag::VT_LAG_US, lag_us, 0);
+  }
+  #[inline]
+  pub fn add_delay_us(&mut self, delay_us: u64) {
+    self.fbb_.push_slot::<u64>(Lag::VT_DELAY_US, delay_us, 0);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> LagBuilder<'a, 'b, A> {
@@ -11009,6 +11025,7 @@ impl ::core::fmt::Debug for Lag<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Lag");
       ds.field("lag_us", &self.lag_us());
+      ds.field("delay_us", &self.delay_us());
       ds.finish()
   }
 }
@@ -11635,6 +11652,9 @@ impl<'a> Pong<'a> {
   pub const VT_PEAK: ::flatbuffers::VOffsetT = 6;
   pub const VT_NODES_PEAK: ::flatbuffers::VOffsetT = 8;
   pub const VT_CLOCK: ::flatbuffers::VOffsetT = 10;
+  pub const VT_PORT_FULL: ::flatbuffers::VOffsetT = 12;
+  pub const VT_PACKETS_SENT: ::flatbuffers::VOffsetT = 14;
+  pub const VT_PACKETS_LOST: ::flatbuffers::VOffsetT = 16;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -11646,10 +11666,13 @@ impl<'a> Pong<'a> {
     args: &'args PongArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Pong<'bldr>> {
     let mut builder = PongBuilder::new(_fbb);
+    builder.add_packets_lost(args.packets_lost);
+    builder.add_packets_sent(args.packets_sent);
     builder.add_nodes_peak(args.nodes_peak);
     builder.add_peak(args.peak);
     if let Some(x) = args.clock { builder.add_clock(x); }
     if let Some(x) = args.reached { builder.add_reached(x); }
+    builder.add_port_full(args.port_full);
     builder.finish()
   }
 
@@ -11682,6 +11705,27 @@ impl<'a> Pong<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<ClockReading>>(Pong::VT_CLOCK, None)}
   }
+  #[inline]
+  pub fn port_full(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Pong::VT_PORT_FULL, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn packets_sent(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Pong::VT_PACKETS_SENT, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn packets_lost(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Pong::VT_PACKETS_LOST, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Pong<'_> {
@@ -11694,6 +11738,9 @@ impl ::flatbuffers::Verifiable for Pong<'_> {
      .visit_field::<u64>("peak", Self::VT_PEAK, false)?
      .visit_field::<u64>("nodes_peak", Self::VT_NODES_PEAK, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<ClockReading>>("clock", Self::VT_CLOCK, false)?
+     .visit_field::<bool>("port_full", Self::VT_PORT_FULL, false)?
+     .visit_field::<u64>("packets_sent", Self::VT_PACKETS_SENT, false)?
+     .visit_field::<u64>("packets_lost", Self::VT_PACKETS_LOST, false)?
      .finish();
     Ok(())
   }
@@ -11703,6 +11750,9 @@ pub struct PongArgs<'a> {
     pub peak: u64,
     pub nodes_peak: u64,
     pub clock: Option<::flatbuffers::WIPOffset<ClockReading<'a>>>,
+    pub port_full: bool,
+    pub packets_sent: u64,
+    pub packets_lost: u64,
 }
 impl<'a> Default for PongArgs<'a> {
   #[inline]
@@ -11712,6 +11762,9 @@ impl<'a> Default for PongArgs<'a> {
       peak: 0,
       nodes_peak: 0,
       clock: None,
+      port_full: false,
+      packets_sent: 0,
+      packets_lost: 0,
     }
   }
 }
@@ -11738,6 +11791,18 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PongBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<ClockReading>>(Pong::VT_CLOCK, clock);
   }
   #[inline]
+  pub fn add_port_full(&mut self, port_full: bool) {
+    self.fbb_.push_slot::<bool>(Pong::VT_PORT_FULL, port_full, false);
+  }
+  #[inline]
+  pub fn add_packets_sent(&mut self, packets_sent: u64) {
+    self.fbb_.push_slot::<u64>(Pong::VT_PACKETS_SENT, packets_sent, 0);
+  }
+  #[inline]
+  pub fn add_packets_lost(&mut self, packets_lost: u64) {
+    self.fbb_.push_slot::<u64>(Pong::VT_PACKETS_LOST, packets_lost, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PongBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PongBuilder {
@@ -11760,6 +11825,9 @@ impl ::core::fmt::Debug for Pong<'_> {
       ds.field("peak", &self.peak());
       ds.field("nodes_peak", &self.nodes_peak());
       ds.field("clock", &self.clock());
+      ds.field("port_full", &self.port_full());
+      ds.field("packets_sent", &self.packets_sent());
+      ds.field("packets_lost", &self.packets_lost());
       ds.finish()
   }
 }

@@ -12,10 +12,10 @@ pub mod record {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_RECORD_BODY: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_RECORD_BODY: u8 = 40;
+pub const ENUM_MAX_RECORD_BODY: u8 = 41;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 41] = [
+pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 42] = [
   RecordBody::NONE,
   RecordBody::Genesis,
   RecordBody::Register,
@@ -57,6 +57,7 @@ pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 41] = [
   RecordBody::Found,
   RecordBody::RepairRate,
   RecordBody::Elected,
+  RecordBody::Far,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -105,9 +106,10 @@ impl RecordBody {
   pub const Found: Self = Self(38);
   pub const RepairRate: Self = Self(39);
   pub const Elected: Self = Self(40);
+  pub const Far: Self = Self(41);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 40;
+  pub const ENUM_MAX: u8 = 41;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Genesis,
@@ -150,6 +152,7 @@ impl RecordBody {
     Self::Found,
     Self::RepairRate,
     Self::Elected,
+    Self::Far,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -195,6 +198,7 @@ impl RecordBody {
       Self::Found => Some("Found"),
       Self::RepairRate => Some("RepairRate"),
       Self::Elected => Some("Elected"),
+      Self::Far => Some("Far"),
       _ => None,
     }
   }
@@ -5062,6 +5066,136 @@ impl ::core::fmt::Debug for Elected<'_> {
       ds.finish()
   }
 }
+pub enum FarOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Far<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Far<'a> {
+  type Inner = Far<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Far<'a> {
+  pub const VT_NODE: ::flatbuffers::VOffsetT = 4;
+  pub const VT_INCARNATION: ::flatbuffers::VOffsetT = 6;
+  pub const VT_FAR: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Far { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args FarArgs
+  ) -> ::flatbuffers::WIPOffset<Far<'bldr>> {
+    let mut builder = FarBuilder::new(_fbb);
+    builder.add_node(args.node);
+    builder.add_incarnation(args.incarnation);
+    builder.add_far(args.far);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn node(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Far::VT_NODE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn incarnation(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Far::VT_INCARNATION, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn far(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Far::VT_FAR, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Far<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("node", Self::VT_NODE, false)?
+     .visit_field::<u32>("incarnation", Self::VT_INCARNATION, false)?
+     .visit_field::<bool>("far", Self::VT_FAR, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct FarArgs {
+    pub node: u64,
+    pub incarnation: u32,
+    pub far: bool,
+}
+impl<'a> Default for FarArgs {
+  #[inline]
+  fn default() -> Self {
+    FarArgs {
+      node: 0,
+      incarnation: 0,
+      far: false,
+    }
+  }
+}
+
+pub struct FarBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FarBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_node(&mut self, node: u64) {
+    self.fbb_.push_slot::<u64>(Far::VT_NODE, node, 0);
+  }
+  #[inline]
+  pub fn add_incarnation(&mut self, incarnation: u32) {
+    self.fbb_.push_slot::<u32>(Far::VT_INCARNATION, incarnation, 0);
+  }
+  #[inline]
+  pub fn add_far(&mut self, far: bool) {
+    self.fbb_.push_slot::<bool>(Far::VT_FAR, far, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> FarBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    FarBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Far<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Far<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Far");
+      ds.field("node", &self.node());
+      ds.field("incarnation", &self.incarnation());
+      ds.field("far", &self.far());
+      ds.finish()
+  }
+}
 pub enum RepairRateOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -5909,6 +6043,20 @@ impl<'a> Record<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_far(&self) -> Option<Far<'a>> {
+    if self.body_type() == RecordBody::Far {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Far::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Record<'_> {
@@ -5960,6 +6108,7 @@ impl ::flatbuffers::Verifiable for Record<'_> {
           RecordBody::Found => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Found>>("RecordBody::Found", pos),
           RecordBody::RepairRate => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<RepairRate>>("RecordBody::RepairRate", pos),
           RecordBody::Elected => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Elected>>("RecordBody::Elected", pos),
+          RecordBody::Far => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Far>>("RecordBody::Far", pos),
           _ => Ok(()),
         }
      })?
@@ -6311,6 +6460,13 @@ impl ::core::fmt::Debug for Record<'_> {
         },
         RecordBody::Elected => {
           if let Some(x) = self.body_as_elected() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::Far => {
+          if let Some(x) = self.body_as_far() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

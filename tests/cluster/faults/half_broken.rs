@@ -12,7 +12,7 @@ use crate::health::{health_issues, wait_for_issues};
 use crate::load::{Load, Plan};
 
 const NODES: u64 = 3;
-/// A busy machine hides flaps: a node does not count one that comes just after a pause of its process.
+/// A busy machine can hide a flap: a node that is paused meanwhile does not see it.
 const FLAPS_MAX: usize = 8;
 
 /// A cluster under load. The fields are dropped in this order.

@@ -74,6 +74,7 @@ fn check_bytes(bytes: &[u8]) {
             | Restrict(_)
             | SignIn(_)
             | Slow { .. }
+            | RecordBody::Far { .. }
     ) {
         // The model does not follow these.
         let [one, other] = &mut model.states;

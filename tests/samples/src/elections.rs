@@ -1,7 +1,7 @@
 //! Samples of elections.
 
 use proto::elections::{Election, ElectionCause, HandOverReason};
-use proto::ids::{NodeId, Term};
+use proto::ids::{Incarnation, NodeId, Term};
 use proto::record::{Record, RecordBody};
 
 const FORMER: NodeId = NodeId(3);
@@ -25,8 +25,9 @@ pub(super) fn list() -> Vec<Election> {
     (1..).zip(causes.into_iter().chain(hand_overs)).map(|(term, cause)| election(term, cause)).collect()
 }
 
-pub(super) fn records() -> [Record; 2] {
+pub(super) fn records() -> [Record; 3] {
     let election = election(4, ElectionCause::Silence { former: FORMER });
-    [RecordBody::Timeline { id: 7, directory: 0, election: Some(election) }, RecordBody::Elected { election }]
+    let far = RecordBody::Far { node: FORMER, incarnation: Incarnation(3), far: true };
+    [RecordBody::Timeline { id: 7, directory: 0, election: Some(election) }, RecordBody::Elected { election }, far]
         .map(|body| Record::new(election.time_ms, election.time_ms, body))
 }

@@ -34,7 +34,7 @@ pub(super) fn stalled() -> NodeCondition {
     literal!(NodeCondition { stalled_uploads: 1, stalled_deliveries: 2, stalled_relays: 3, discarded, ..condition() })
 }
 
-pub(super) fn peer_messages() -> [PeerMessage; 4] {
+pub(super) fn peer_messages() -> [PeerMessage; 6] {
     let index = LogIndex(40);
     let query = LogComparison { index, checksum: Some(9), checkpoints: Vec::new(), is_query: true, has_entry: false };
     let answer =
@@ -43,6 +43,24 @@ pub(super) fn peer_messages() -> [PeerMessage; 4] {
         PeerMessage::Compare(query),
         PeerMessage::Compare(answer),
         PeerMessage::Ping { unreached: vec![NodeId(2), NodeId(3)] },
-        PeerMessage::Pong { reached: vec![NodeId(3)], peak: 0, nodes_peak: 0, clock: None },
+        PeerMessage::Pong {
+            reached: vec![NodeId(3)],
+            peak: 0,
+            nodes_peak: 0,
+            clock: None,
+            is_port_full: false,
+            packets_sent: 0,
+            packets_lost: 0,
+        },
+        PeerMessage::Pong {
+            reached: Vec::new(),
+            peak: 9,
+            nodes_peak: 8,
+            clock: None,
+            is_port_full: true,
+            packets_sent: 100,
+            packets_lost: 7,
+        },
+        PeerMessage::Lag { lag_us: 0, delay_us: 80_000 },
     ]
 }

@@ -897,7 +897,7 @@ pub fn peer_messages() -> Vec<PeerMessage> {
         PeerMessage::SnapshotGone { index: LogIndex(1 << 41), term: Term(11) },
         PeerMessage::Relay { outbox: "@east/3".to_owned() },
         PeerMessage::RemoteInboxesFull { receivers: vec!["gallery@east".to_owned()] },
-        PeerMessage::Lag { lag_us: 150_000 },
+        PeerMessage::Lag { lag_us: 150_000, delay_us: 0 },
         PeerMessage::Heartbeat { term: Term(11), committed: LogIndex(1 << 41), parent: NodeId(3) },
         PeerMessage::FollowLog { after: LogIndex(1 << 41), restarts: true },
         PeerMessage::LogEntries {

@@ -1,6 +1,5 @@
 //! The simulated machines and their network. `world` drives them.
 
-pub(crate) mod arrival_times;
 pub(crate) mod backup;
 pub(crate) mod black_holes;
 pub(crate) mod bundles;
@@ -8,6 +7,7 @@ pub(crate) mod clock;
 pub(crate) mod credit;
 pub(crate) mod disk;
 pub(crate) mod drives;
+pub mod impairments;
 pub(crate) mod network;
 pub(crate) mod node;
 pub mod paths;

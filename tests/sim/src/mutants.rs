@@ -160,6 +160,8 @@ fn network_schedule(mutant: Mutant) -> Option<fn(&mut Run)> {
         Mutant::KeepLargePackets => |run| _ = run.node_is_half_broken(Defect::WrongMtu, false),
         Mutant::PortUnjudged => |run| _ = run.node_is_half_broken(Defect::SlowPort, false),
         Mutant::PortUncompared => |run| _ = run.node_is_half_broken(Defect::SlowFromStart, false),
+        Mutant::LossUnjudged => Run::lossy_leader_is_avoided,
+        Mutant::FarUnjudged => Run::far_leader_is_used_last,
         Mutant::BusyPortIsSlow => Run::full_port_is_not_slow,
         Mutant::FlapsUnjudged => |run| _ = run.node_is_half_broken(Defect::Flapping, false),
         _ => return None,

@@ -23,6 +23,7 @@ use crate::invariants::oracle::{Oracle, WantedDelivery};
 use crate::mutants::Mutant;
 use crate::random::Random;
 use crate::routes::administrator::Administrator;
+use crate::schedules::bad_paths::BadPath;
 use crate::schedules::half_broken::Defect;
 use crate::users::key_users::KeyUsers;
 use crate::users::operator::{Operator, OperatorTask};
@@ -1166,6 +1167,9 @@ impl Run {
         if limits.volumes && seed % 31 == 30 && self.world.nodes().len() > 1 && !self.world.plan.is_mixed {
             let defect = Defect::ALL[(seed / 62) as usize % Defect::ALL.len()];
             return self.node_is_half_broken(defect, (seed / 31).is_multiple_of(2));
+        }
+        if limits.volumes && seed % 37 < 2 && self.world.nodes().len() > 2 && !self.world.plan.is_mixed {
+            return self.node_has_bad_paths(BadPath::draw(seed));
         }
         if self.world.nodes().len() == 1 && limits.mask.has(Fault::Join) {
             for _ in 0..2 {

@@ -2,6 +2,7 @@
 
 pub(crate) mod activity;
 pub(crate) mod backlog;
+pub mod bad_paths;
 pub(crate) mod bundles;
 pub(crate) mod clocks;
 pub(crate) mod corruption;

@@ -21,6 +21,7 @@ use crate::environment::black_holes::{BlackHoles, Connection};
 use crate::environment::bundles::BundleBodies;
 use crate::environment::credit::{CreditLedger, SimCreditGuard};
 use crate::environment::disk::ChunkFacts;
+use crate::environment::impairments::Impairments;
 use crate::environment::network::SimNetwork;
 use crate::environment::node::{DiskOperation, SimBuffer, SimNode, is_refused};
 use crate::environment::paths::{Keepalive, NetworkPaths};
@@ -154,6 +155,7 @@ pub(crate) struct PeerFrame {
 /// What lies on the disks, for checks.
 pub(crate) struct Disks<'a> {
     nodes: &'a BTreeMap<NodeId, SimNode>,
+    impairments: &'a Impairments,
 }
 
 impl Disks<'_> {
@@ -192,9 +194,9 @@ impl Disks<'_> {
         self.nodes[&node].pace.was_slowed
     }
 
-    /// See `ArrivalTimes::has_flapped`.
-    pub fn has_flapped(&self, node: NodeId) -> bool {
-        self.nodes[&node].arrival_times.has_flapped
+    /// See `Impairments::was_disturbed`.
+    pub fn had_bad_paths(&self, node: NodeId) -> bool {
+        self.impairments.was_disturbed(node)
     }
 
     /// Whether that node has ever lacked space for a chunk file.
@@ -292,6 +294,7 @@ pub struct World {
     pub(crate) network: SimNetwork,
     pub(crate) ports: Ports,
     pub(crate) black_holes: BlackHoles,
+    pub(crate) impairments: Impairments,
     pub(crate) programs: Programs,
     pub(crate) credit: CreditLedger,
     pub(crate) bundle_bodies: BundleBodies,
@@ -345,6 +348,7 @@ impl World {
             network: SimNetwork::default(),
             ports: Ports::default(),
             black_holes: BlackHoles::default(),
+            impairments: Impairments::default(),
             programs: Programs::new(&plan),
             credit: CreditLedger::default(),
             bundle_bodies: BundleBodies::default(),
@@ -442,6 +446,7 @@ impl World {
             WorldEvent::Tick { node, start } => {
                 self.take_all_waiting(node);
                 self.report_carried(node);
+                self.report_paths(node);
                 for core in 0..self.cores_of(node) {
                     // A core may end the process.
                     if self.is_running(node, start) {
@@ -515,7 +520,7 @@ impl World {
 
     /// Nodes with all of an image's bytes on disk.
     pub fn copies(&self, image: ImageId, fingerprint: Fingerprint) -> Vec<NodeId> {
-        let disks = Disks { nodes: &self.nodes };
+        let disks = Disks { nodes: &self.nodes, impairments: &self.impairments };
         let has = |&id: &NodeId| {
             (0..self.plan.cores).any(|core| disks.has(CoreAddress { node: id, core: CoreId(core) }, image, fingerprint))
         };
@@ -524,7 +529,7 @@ impl World {
 
     /// Copies that committed records name and that are not whole on a disk.
     pub fn missing_copies(&self) -> Vec<(CoreAddress, ImageId)> {
-        let disks = Disks { nodes: &self.nodes };
+        let disks = Disks { nodes: &self.nodes, impairments: &self.impairments };
         let named = self.checks.holders.values();
         let each = named.flat_map(|(image, print, holders)| holders.iter().map(move |at| (*at, *image, *print)));
         each.filter(|&(at, image, print)| !disks.has(at, image, print)).map(|(at, image, _)| (at, image)).collect()
@@ -634,7 +639,7 @@ impl World {
         self.note_log_repair(id);
         let node = &self.nodes[&id];
         let Some(process) = &node.process else { return };
-        let disks = Disks { nodes: &self.nodes };
+        let disks = Disks { nodes: &self.nodes, impairments: &self.impairments };
         self.checks.after_step(id, node.start, &process[0].shard, &disks);
         for core in process {
             self.checks.bounds(id, &core.shard, core.buffers.len());

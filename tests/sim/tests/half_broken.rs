@@ -1,6 +1,7 @@
 //! Overload, and faults of the network that never end.
 
 use sim::scenario::{Run, RunLimits};
+use sim::schedules::bad_paths::BadPath;
 use sim::schedules::half_broken::Defect;
 use sim::shrink::try_run;
 use sim::world::WorldPlan;
@@ -52,6 +53,28 @@ fn node_whose_network_flaps_is_avoided() {
 fn wrong_clock_is_overruled_and_named() {
     for (seed, nodes, leads, days) in [(1, 3, false, 120), (2, 3, true, 120), (3, 5, false, -120), (4, 5, true, -120)] {
         Run::new(WorldPlan { cores: 2, ..WorldPlan::quiet(seed, nodes) }).one_clock_is_wrong(leads, days);
+    }
+}
+
+#[test]
+fn one_outage_marks_nobody() {
+    run(1).one_outage_marks_nobody();
+}
+
+#[test]
+fn node_that_loses_packets_is_avoided_until_it_is_mended() {
+    run(1).lossy_leader_is_avoided();
+}
+
+#[test]
+fn far_node_is_used_last_and_is_no_trouble() {
+    run(1).far_leader_is_used_last();
+}
+
+#[test]
+fn any_fault_of_a_network_costs_about_as_much_as_a_dead_node() {
+    for seed in 1..=8 {
+        Run::new(WorldPlan::quiet(seed, 3 + 2 * (seed % 2))).node_has_bad_paths(BadPath::draw(seed));
     }
 }
 

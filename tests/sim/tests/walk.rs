@@ -66,6 +66,7 @@ fn every_kind_of_record_and_request_occurs() {
         }
         Run::new(plan(46, RunLimits { versions: false, ..RunLimits::FULL })).full_node_loses_a_drive();
         healthy(1, 3).senders_never_pause();
+        healthy(1, 3).far_leader_is_used_last();
         healthy(1, 3).elections_are_explained();
         healthy(1, 3).self_test_touches_no_image();
         healthy(1, 3).every_node_reports_a_worker();

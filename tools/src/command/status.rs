@@ -231,7 +231,7 @@ fn is_remarked(issue: &HealthIssue) -> bool {
     )
 }
 
-/// What the table has no column for: slow nodes, several drives, and late scrubs.
+/// What the table has no column for: slow and far nodes, several drives, and late scrubs.
 fn remarks(survey: &Survey) -> Vec<String> {
     let mut remarks = Vec::new();
     let issues = survey.health().troubles;
@@ -244,6 +244,11 @@ fn remarks(survey: &Survey) -> Vec<String> {
             remarks.push(format!(
                 "{reason}, and gets no new images, receivers or leadership until it has recovered{remedy}"
             ));
+        }
+        if !survey.is_slow(node) && survey.ring.member(node).is_some_and(|member| member.far && member.up) {
+            let measured = survey.round_trip(node).map(|time| format!(" (a round trip takes {} ms)", time.as_millis()));
+            let measured = measured.unwrap_or_default();
+            remarks.push(format!("{node} is far from the others{measured}, so it leads, stores and serves last"));
         }
         let Some((_, status)) = survey.nodes.get(&node) else { continue };
         for drive in status.drives.iter().filter(|_| status.drives.len() > 1) {

@@ -50,7 +50,7 @@ fn words_of(reason: HandOverReason) -> ReasonWords {
         HandOverReason::LogDamaged => ("log-damaged", "whose log was damaged"),
         HandOverReason::LogFull => ("log-full", "whose disk had no space for the log"),
         HandOverReason::Retiring => ("retiring", "whose vote went to another node"),
-        HandOverReason::Slow => ("slow", "which was slow"),
+        HandOverReason::Slow => ("slow", "which was slow or far away"),
         HandOverReason::PartlyCutOff => ("partly-cut-off", "which did not reach all nodes"),
     };
     ReasonWords { name, clause }

@@ -15,6 +15,7 @@ use proto::codec::decode_record;
 use proto::condition::NodeCondition;
 use proto::discards::DiscardReason;
 use proto::ids::{CoreId, Holder, Incarnation, LogIndex, NodeId, ObjectId};
+use proto::paths::PacketCounts;
 use proto::peer::{self, LeaderRequest, PeerMessage};
 use proto::reasons::Reason;
 use proto::record::RecordBody;
@@ -40,6 +41,7 @@ use crate::group::membership::copy_sampler::{CopiesQuery, CopySampler};
 use crate::group::membership::identity::{Membership, NodeIdentity};
 use crate::group::membership::lags::LagReporter;
 use crate::group::membership::last_heard::LastHeard;
+use crate::group::membership::path_history::PeerReport;
 use crate::group::membership::port::PeakRates;
 use crate::group::membership::reachability::Reachability;
 use crate::group::membership::rejoin::incarnations_in;
@@ -250,21 +252,26 @@ impl GroupMember {
                 let asked_at = Timestamp::from_micros(asked_us);
                 duties.proposer.copy_checks.on_reply(from.node, applied, asked_at, reads_all, cx.now);
             }
-            PeerMessage::Lag { lag_us } => duties.on_lag(from.node, Duration::from_micros(lag_us), cx.now),
+            PeerMessage::Lag { lag_us, delay_us } => {
+                duties.on_lag(from.node, Duration::from_micros(lag_us), Duration::from_micros(delay_us), cx.now);
+            }
             PeerMessage::Ping { unreached } => {
+                let report = self.lag_reporter.paths.report_for(from.node, cx.now.mono);
                 reachability.on_ping(
                     cx,
                     from.node,
                     unreached,
                     manager.can_lead(),
-                    self.lag_reporter.network_port.peaks(),
+                    report,
                     self.clocks.reading(cx.machine_now),
                 );
             }
-            PeerMessage::Pong { reached, peak, nodes_peak, clock } => {
+            PeerMessage::Pong { reached, peak, nodes_peak, clock, is_port_full, packets_sent, packets_lost } => {
                 let voters = ClockVoters::new(cx, manager.voters());
                 self.clocks.on_reading(voters, from.node, clock.unwrap_or_default(), cx.now.mono);
-                self.lag_reporter.network_port.on_peaks(from.node, PeakRates { all: peak, from_nodes: nodes_peak });
+                let peaks = PeakRates { all: peak, from_nodes: nodes_peak };
+                let packets = PacketCounts { sent: packets_sent, lost: packets_lost };
+                self.lag_reporter.paths.on_pong(from.node, PeerReport { peaks, is_port_full, packets });
                 if reachability.on_pong(from.node, &reached, cx.now.mono) && !Mutant::CutLeaderStays.is_planted() {
                     manager.transfer_to(from.node);
                 }
@@ -280,8 +287,8 @@ impl GroupMember {
     /// Handles a note from a core of this node.
     pub fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
         match note {
-            CoreNote::Lag(lag) => self.lag_reporter.on_core(cx, from, lag, self.is_near(cx)),
-            CoreNote::Traffic(traffic) => self.lag_reporter.network_port.add(*traffic),
+            CoreNote::Lag(lag) => self.lag_reporter.on_core(cx, from, lag, &self.reachability),
+            CoreNote::Traffic(traffic) => self.lag_reporter.paths.add(*traffic),
             CoreNote::Awaited(nodes) => {
                 for node in nodes {
                     self.reachability.start_pinging(node);
@@ -295,21 +302,6 @@ impl GroupMember {
             CoreNote::GiveUp => self.snapshots.give_up(&mut self.state),
             query => self.queries.on_note(cx, &self.state, from, query),
         }
-    }
-
-    /// Whether the leader is near, or for the leader, whether most voters are. A node is near if its round trips are so
-    /// short that timeouts need no extension (`RaftManager::slack`). `None` without a leader.
-    fn is_near(&self, cx: &Context<'_>) -> Option<bool> {
-        if !cx.view.has_leader {
-            return None;
-        }
-        let is_near = |node: NodeId| self.manager.slack(node).is_zero();
-        if cx.view.leader != cx.me.node {
-            return Some(is_near(cx.view.leader));
-        }
-        let voters = self.manager.voters();
-        let near = voters.iter().filter(|node| **node == cx.me.node || is_near(**node)).count();
-        Some(2 * near > voters.len())
     }
 
     fn is_missing_a_member(&self) -> bool {
@@ -362,7 +354,8 @@ impl GroupMember {
         if cx.view.has_leader || self.leader_contact_at.is_none() {
             self.leader_contact_at = Some(cx.now.mono);
         }
-        self.update_own_health(cx, last_heard);
+        let is_leaderless = self.has_lost_leader(cx.now);
+        self.catch_up.on_tick(cx, self.manager.is_serving(), is_leaderless);
         if self.manager.is_log_exhausted() {
             self.log_exhausted_since.get_or_insert(cx.now.mono);
         } else {
@@ -370,7 +363,7 @@ impl GroupMember {
         }
         // Scrub before raft's tick: corruption that a snapshot covers is no reason to transfer leadership.
         self.snapshots.scrub(cx, self.manager.log_mut());
-        self.manager.set_slow(self.state.ring().slow().collect());
+        self.manager.set_slow(self.state.ring().avoided().collect());
         self.manager.set_enabled(self.state.enabled());
         self.manager.on_tick(cx.now);
         self.manager.tick_log_repair(cx.out);
@@ -380,21 +373,6 @@ impl GroupMember {
         self.duties.on_tick(cx, &self.state, &mut self.manager, &self.gate, last_heard);
         self.queries.idle_workers =
             if self.manager.is_serving() { Some(self.duties.proposer.idle_workers()) } else { None };
-    }
-
-    /// Updates whether this node has caught up, and whether it flaps.
-    fn update_own_health(&mut self, cx: &mut Context<'_>, last_heard: &LastHeard) {
-        let is_leaderless = self.has_lost_leader(cx.now);
-        self.catch_up.on_tick(cx, self.manager.is_serving(), is_leaderless);
-        match self.state.ring().member(cx.me.node) {
-            Some(member) if !member.up => self.lag_reporter.flaps.on_down(
-                cx.now,
-                last_heard.awake_since(),
-                self.lag_reporter.network_port.last_silent_at(),
-            ),
-            Some(_) if self.catch_up.is_done(self.state.applied()) => self.lag_reporter.flaps.on_serving(),
-            Some(_) | None => {}
-        }
     }
 
     /// Whether this node has had no contact with a leader for `ISOLATED_AFTER`.

@@ -135,6 +135,9 @@ impl State {
             RecordBody::Slow { node, incarnation, slow } => {
                 self.cluster.members_mut().mark_slow(index, *node, *incarnation, *slow)
             }
+            RecordBody::Far { node, incarnation, far } => {
+                self.cluster.members_mut().mark_far(index, *node, *incarnation, *far)
+            }
             RecordBody::Seat(seat) => self.cluster.members_mut().set_seat(index, seat),
             RecordBody::Voters { nodes } => self.cluster.members_mut().change_voters(index, nodes),
             RecordBody::Leave { node, leaving } => self.cluster.members_mut().leave(index, *node, *leaving),

@@ -794,9 +794,9 @@ fn other_holders(cx: &Context<'_>, holders: &[Holder]) -> Vec<CoreAddress> {
     let mut others: Vec<CoreAddress> = others.filter(is_up).collect();
     let first = cx.me.node.0 as usize % others.len().max(1);
     others.rotate_left(first);
-    let is_slow = |node| cx.view.ring.member(node).is_some_and(|member| member.slow);
     others.sort_by_key(|&CoreAddress { node, .. }| {
-        (cx.view.unreachable.contains(&node), is_slow(node), node != cx.me.node)
+        let (is_slow, is_far) = cx.view.ring.member(node).map_or((false, false), |member| (member.slow, member.far));
+        (cx.view.unreachable.contains(&node), is_slow, node != cx.me.node, is_far)
     });
     others
 }

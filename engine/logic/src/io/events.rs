@@ -44,7 +44,7 @@ use proto::selftest::SelfTestPart;
 use proto::time::{Timestamp, WallTime};
 
 use crate::io::advice::{IgnoredOption, Remedy};
-use crate::io::traffic::{CoreTraffic, NetworkBytes};
+use crate::io::traffic::{CoreTraffic, NetworkBytes, TcpSample};
 pub use crate::io::view::View;
 use crate::io::view::{GrantMap, RestrictionMap};
 
@@ -339,6 +339,8 @@ pub enum Input {
     PortOverrun,
     /// The bytes that have passed the sockets of this core since the last such input.
     Transferred(NetworkBytes),
+    /// What TCP says of a control connection to that node. It comes regularly while the connection is in use.
+    PathMeasured(NodeId, TcpSample),
     /// A connection to `node` has ended with bytes that were never acknowledged, or in an unanswered handshake.
     PeerStalled {
         /// The node.

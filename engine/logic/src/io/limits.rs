@@ -39,6 +39,10 @@ pub const RECOVERED_AFTER_MAX: Duration = RECOVERED_AFTER.saturating_mul(32);
 pub const SLOW_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// A smaller lag changes no judgement, and is not reported.
 pub const LAG_MIN: Duration = Duration::from_micros(micros(SLOW_LAG) / SLOW_FACTOR);
+/// A node can be far away if most of its round trips take this long.
+pub const FAR_DELAY: Duration = Duration::from_millis(10);
+/// A shorter round trip changes no judgement, and is not reported.
+pub const DELAY_MIN: Duration = Duration::from_micros(micros(FAR_DELAY) / SLOW_FACTOR / 2);
 /// A reported lag counts for this long.
 pub const LAG_TTL: Duration = REPORT_INTERVAL.saturating_mul(3);
 /// A disk that writes this fast is busy, not slow, however long its queue is.

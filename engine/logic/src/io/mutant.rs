@@ -132,6 +132,10 @@ mutants! {
     BusyPortIsSlow = "busy-port-is-slow",
     /// A node does not report that it keeps losing its link (P15).
     FlapsUnjudged = "flaps-unjudged",
+    /// A node does not report that its packets get lost (P15).
+    LossUnjudged = "loss-unjudged",
+    /// A node that is far from all others goes on leading and storing (P15).
+    FarUnjudged = "far-unjudged",
     /// A node that has started says at once that it has caught up (P11).
     CurrentAtOnce = "current-at-once",
     /// A node whose log lost entries votes as if it had them (P1, P4).

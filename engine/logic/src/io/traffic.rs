@@ -1,10 +1,12 @@
-//! Network counters of one core: bytes transferred, and the nodes with which images queue up. Core 0 detects a slow
-//! network port from them.
+//! Network counters of one core: bytes transferred, the nodes with which images queue up, and what TCP says of each
+//! path. Core 0 judges the node's network by them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::AddAssign;
+use std::time::Duration;
 
 use proto::ids::NodeId;
+use proto::paths::PacketCounts;
 
 /// Bytes that have passed sockets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,6 +19,19 @@ pub struct NetworkBytes {
     pub sent: u64,
 }
 
+/// What TCP says of the control connections to one node, since it was last asked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TcpSample {
+    /// What was sent and lost.
+    pub packets: PacketCounts,
+    /// The lowest smoothed round trip.
+    pub round_trip: Duration,
+    /// Whether any bytes were acknowledged.
+    pub is_acknowledged: bool,
+    /// Whether a connection retransmits, and has had no acknowledgement for `DOWN_AFTER`.
+    pub is_silent: bool,
+}
+
 /// A core's network traffic since its last report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CoreTraffic {
@@ -26,6 +41,35 @@ pub struct CoreTraffic {
     pub active: BTreeSet<NodeId>,
     /// The nodes with which images had a backlog.
     pub queued: BTreeSet<NodeId>,
+    /// The nodes to which anything was sent on the control lane.
+    pub tcp: BTreeMap<NodeId, TcpSample>,
+}
+
+impl NetworkBytes {
+    pub(crate) fn map(self, change: impl Fn(u64) -> u64) -> NetworkBytes {
+        NetworkBytes { received: change(self.received), from_nodes: change(self.from_nodes), sent: change(self.sent) }
+    }
+
+    /// The larger of each count.
+    pub(crate) fn max(self, other: NetworkBytes) -> NetworkBytes {
+        NetworkBytes {
+            received: self.received.max(other.received),
+            from_nodes: self.from_nodes.max(other.from_nodes),
+            sent: self.sent.max(other.sent),
+        }
+    }
+}
+
+impl CoreTraffic {
+    pub(crate) fn add_tcp(&mut self, node: NodeId, sample: TcpSample) {
+        let merge = |all: &mut TcpSample| {
+            all.packets += sample.packets;
+            all.round_trip = all.round_trip.min(sample.round_trip);
+            all.is_acknowledged |= sample.is_acknowledged;
+            all.is_silent |= sample.is_silent;
+        };
+        self.tcp.entry(node).and_modify(merge).or_insert(sample);
+    }
 }
 
 impl AddAssign for NetworkBytes {
@@ -41,5 +85,8 @@ impl AddAssign for CoreTraffic {
         self.bytes += other.bytes;
         self.active.extend(other.active);
         self.queued.extend(other.queued);
+        for (node, sample) in other.tcp {
+            self.add_tcp(node, sample);
+        }
     }
 }

@@ -11,11 +11,11 @@ use std::convert::Infallible;
 use std::io;
 use std::rc::Rc;
 
-use transport::{SocketTraffic, sleep, yield_to_io};
+use transport::{PathSample, SocketTraffic, sleep, yield_to_io};
 
 use logic::io::events::{Effect, Input};
-use logic::io::limits::{DISK_HANG_TIMEOUT, TICK};
-use logic::io::traffic::NetworkBytes;
+use logic::io::limits::{DISK_HANG_TIMEOUT, DOWN_AFTER, TICK};
+use logic::io::traffic::{NetworkBytes, TcpSample};
 use logic::shard::Shard;
 use proto::discards::{DiscardReason, Discards};
 use proto::ids::CoreId;
@@ -145,7 +145,10 @@ async fn send_ticks(core: &Core) -> io::Result<Infallible> {
         }
         core.inputs.push(Input::Tick);
         core.slow_chunks.expire(core.clock.mono());
-        core.peers.close_stalled();
+        for (node, PathSample { packets, round_trip, is_acknowledged, silence }) in core.peers.check_connections() {
+            let sample = TcpSample { packets, round_trip, is_acknowledged, is_silent: silence >= DOWN_AFTER };
+            core.inputs.push(Input::PathMeasured(node, sample));
+        }
         drives::on_tick(core);
         core.ticked.notify();
     }

@@ -25,7 +25,7 @@ impl HealthState {
     }
 }
 
-/// The likely cause of `HealthIssue::Slow`.
+/// The evidence for `HealthIssue::Slow`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SlowCause {
@@ -35,6 +35,21 @@ pub enum SlowCause {
     Port,
     /// Its network link keeps failing.
     Flapping,
+    /// Packets between it and most other nodes get lost.
+    Loss {
+        /// How many of a thousand.
+        per_mille: u16,
+    },
+    /// Its round trips to most other nodes have grown.
+    Delay {
+        /// By how much.
+        ms: u64,
+    },
+    /// Its round trips to most other nodes vary.
+    Jitter {
+        /// By how much, typically.
+        ms: u64,
+    },
 }
 
 /// One reason why a cluster is not healthy.
@@ -510,9 +525,17 @@ impl HealthIssue {
             }
             Self::Slow { node, cause } => {
                 let why = match cause {
-                    SlowCause::Machine => "",
-                    SlowCause::Port => " because its network port carries far less than expected",
-                    SlowCause::Flapping => " because its network link keeps failing",
+                    SlowCause::Machine => String::new(),
+                    SlowCause::Port => " because its network port carries far less than expected".into(),
+                    SlowCause::Flapping => " because its network link keeps failing".into(),
+                    SlowCause::Loss { per_mille } => {
+                        format!(
+                            ": {} % of the packets to or from most of them get lost",
+                            (u32::from(*per_mille) + 5) / 10
+                        )
+                    }
+                    SlowCause::Delay { ms } => format!(": its round trips to most of them have grown by {ms} ms"),
+                    SlowCause::Jitter { ms } => format!(": its round trips to most of them vary by {ms} ms"),
                 };
                 format!("{node} is much slower than the others{why}")
             }
@@ -638,6 +661,9 @@ impl HealthIssue {
                 "check the speed of its switch port (`ethtool`), its cable, and what else uses that port"
             }
             Self::Slow { cause: SlowCause::Flapping, .. } => "check its cable, its switch port and `dmesg`",
+            Self::Slow {
+                cause: SlowCause::Loss { .. } | SlowCause::Delay { .. } | SlowCause::Jitter { .. }, ..
+            } => "check its cable, its port's speed and errors (`ethtool`, `ip -s link`), and what else uses that port",
             Self::SmallPackets { .. } => "give their interfaces, and every switch port between them, the same MTU",
             Self::LateScrub { .. } => "raise its scrub_seconds",
             Self::LinkFails { link, needs_reset: true } => &format!(

@@ -206,9 +206,14 @@ fn stall(found: &Observations<'_>, member: &Member) -> Option<HealthIssue> {
 }
 
 fn slowness(found: &Observations<'_>, node: NodeId) -> Option<HealthIssue> {
-    let cause = match found.condition(node) {
+    let condition = found.condition(node);
+    let paths = condition.and_then(|condition| condition.paths).unwrap_or_default();
+    let cause = match condition {
         Some(condition) if condition.is_flapping => SlowCause::Flapping,
         Some(condition) if condition.has_slow_port => SlowCause::Port,
+        _ if paths.loss_per_mille > 0 => SlowCause::Loss { per_mille: paths.loss_per_mille },
+        _ if paths.jitter_us > 0 => SlowCause::Jitter { ms: paths.jitter_us / 1000 },
+        _ if paths.added_delay_us > 0 => SlowCause::Delay { ms: paths.added_delay_us / 1000 },
         _ => SlowCause::Machine,
     };
     found.status(node).map(|_| HealthIssue::Slow { node, cause })

@@ -74,9 +74,6 @@ impl World {
 
     /// A message has crossed the network. It is taken as soon as its lane has credit.
     pub(crate) fn on_arrival(&mut self, to: CoreAddress, start: u64, wire: PeerFrame) {
-        if wire.from.node != to.node {
-            self.nodes.get_mut(&to.node).expect("it runs").arrival_times.on_arrival(self.now);
-        }
         if wire.lane == Lane::Control {
             return self.take_wire(to, wire, None);
         }

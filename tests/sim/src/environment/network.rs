@@ -65,6 +65,7 @@ impl World {
     pub fn cut(&mut self, from: NodeId, to: NodeId, is_cut: bool) {
         if is_cut {
             self.network.cut.insert((from, to));
+            self.impairments.on_disturbed(from, to);
         } else {
             self.network.cut.remove(&(from, to));
         }
@@ -83,6 +84,7 @@ impl World {
     /// Delays messages from one node to another by `duration`; 0 ends the delay.
     pub fn clog(&mut self, from: NodeId, to: NodeId, duration: Duration) {
         self.network.clogged.insert((from, to), duration);
+        self.impairments.on_disturbed(from, to);
     }
 
     /// Stops all bytes from homes to further holders, or lets them pass again.
@@ -106,6 +108,7 @@ impl World {
         self.network.is_holder_lane_cut = false;
         self.network.clogged.clear();
         self.black_holes.narrow.clear();
+        self.impairments.heal();
         self.unlimit_ports();
     }
 
@@ -181,6 +184,9 @@ impl World {
         let is_lane_cut = self.network.is_holder_lane_cut && lane == Lane::Store
             || self.network.is_fetch_lane_cut && lane == Lane::Fetch;
         if is_lane_cut || self.network.cut.contains(&(from.node, to.node)) {
+            if lane == Lane::Control {
+                self.meter_path(from.node, to.node, None);
+            }
             return;
         }
         if from.node == to.node {
@@ -214,6 +220,12 @@ impl World {
 
     fn cross_network(&mut self, to: CoreAddress, wire: PeerFrame, port_delay: Duration) {
         let PeerFrame { from, lane, facts, .. } = wire;
+        let bytes = facts.map_or(0, |facts| u64::from(facts.length));
+        let mut crossing = self.cross_impairment(Some(from.node), Some(to.node), bytes);
+        if lane == Lane::Control {
+            crossing.delay += self.control_delay(from.node, to.node);
+            self.meter_path(from.node, to.node, Some(crossing));
+        }
         if self.is_hit(self.rates.loss, Fault::Loss) {
             self.trace.add(self.now, || format!("lost: {to} {wire:?}"));
             return;
@@ -222,13 +234,12 @@ impl World {
             let delay = self.random.duration(Duration::from_micros(50), Duration::from_millis(200));
             self.carry(to, wire.clone(), delay, false);
         }
-        let clog_delay = self.network.clogged.get(&(from.node, to.node)).copied().unwrap_or_default();
+        let clog_delay = self.network.clog(from.node, to.node) + crossing.delay;
         let delay =
             self.random.duration(Duration::from_micros(50), Duration::from_micros(600)) + clog_delay + port_delay;
         let overtakes = self.is_hit(self.rates.reorder, Fault::Reorder);
         let lateness =
             if overtakes { self.random.duration(Duration::ZERO, Duration::from_millis(20)) } else { Duration::ZERO };
-        let bytes = facts.map_or(0, |facts| u64::from(facts.length));
         self.lines.node_bytes += bytes;
         let (hearer, at) = if lane == Lane::Store { (from, to) } else { (to, from) };
         let keepalive = Keepalive::Lane { to: hearer, start: self.nodes[&hearer.node].start, at, lane };
@@ -308,8 +319,11 @@ impl World {
     ) {
         let delay = self.random.duration(Duration::from_micros(20), Duration::from_micros(300)) + port_delay;
         let now = self.now;
-        let Some(free_at) = self.network.open_conn(conn).map(|state| state.last_sent_at) else { return };
+        let Some(&mut ClientConnection { last_sent_at: free_at, to, .. }) = self.network.open_conn(conn) else {
+            return;
+        };
         let bytes = facts.map_or(0, |facts| u64::from(facts.length));
+        let delay = delay + self.cross_impairment(None, Some(to.node), bytes).delay;
         self.lines.client_bytes += bytes;
         let crossed_at = self.cross(self.lines.clients, bytes, free_at, Keepalive::Client(conn));
         let state = self.network.open_conn(conn).expect("it was open above");
@@ -387,6 +401,8 @@ impl World {
         let delay =
             self.random.duration(Duration::from_micros(20), Duration::from_micros(300)) + self.lines.clients.delay;
         let now = self.now;
+        let node = self.network.open_conn(conn).map(|state| state.to.node);
+        let delay = delay + self.cross_impairment(node, None, 0).delay;
         let Some(state) = self.network.open_conn(conn) else { return };
         state.last_reply_at = (now + delay).max(state.last_reply_at + Duration::from_micros(1));
         let wait = state.last_reply_at - now;
@@ -433,6 +449,11 @@ impl SimNetwork {
     /// Whether messages are lost in either direction.
     pub(crate) fn is_cut(&self, one: NodeId, other: NodeId) -> bool {
         self.cut.contains(&(one, other)) || self.cut.contains(&(other, one))
+    }
+
+    /// The extra delay from one node to another.
+    pub(crate) fn clog(&self, from: NodeId, to: NodeId) -> Duration {
+        self.clogged.get(&(from, to)).copied().unwrap_or_default()
     }
 
     fn new_peer_connection(&mut self, from: NodeId, to: NodeId) {

@@ -18,7 +18,6 @@ use proto::time::Timestamp;
 use proto::versions::Version;
 
 use crate::bundle_cases::BundleCase;
-use crate::environment::arrival_times::ArrivalTimes;
 use crate::environment::clock::SimClock;
 use crate::environment::credit::SimCreditGuard;
 use crate::environment::disk::{ChunkFacts, CoreDisk, GroupDisk, Tear};
@@ -107,7 +106,6 @@ pub(crate) struct SimNode {
     free_bytes: u64,
     is_full: bool,
     pub(crate) pace: NodeSlowness,
-    pub(crate) arrival_times: ArrivalTimes,
     slow_until: Timestamp,
     hang: (Timestamp, Timestamp), // since when, and until when the disk finishes nothing
     fails_next_sync: bool,
@@ -149,7 +147,6 @@ impl SimNode {
             has_corrupt_chunks: false,
             directory_history: DirectoryHistory::default(),
             is_mapped,
-            arrival_times: ArrivalTimes::default(),
             free_bytes: FS_FREE_BYTES,
             is_full: false,
             pace: NodeSlowness::default(),
@@ -325,7 +322,6 @@ impl World {
         }
         (node.repairs_log, node.has_new_log_corruption) = (repairs_log, false);
         node.process = Some(process);
-        node.arrival_times.on_start();
         node.group.rounds.resize(logic::group::log::ROUNDS_BYTES as usize, 0);
         self.trace.add(self.now, || format!("{id} starts with version {version}"));
         self.new_peer_connections(id);

@@ -20,6 +20,8 @@ use crate::world::{PeerFrame, World, WorldEvent};
 
 /// What a connection sends in its turn.
 const TURN_BYTES: u64 = 3000;
+/// TCP keeps the queue of a switch port about this long.
+const QUEUE_TIME_MAX: Duration = Duration::from_millis(50);
 /// The headers of TLS, TCP, IP and Ethernet.
 const HEADER_BYTES: u64 = 90;
 /// A request of a client, without its body.
@@ -71,6 +73,7 @@ impl World {
     pub fn limit_port(&mut self, node: NodeId, bytes_per_second: u64) {
         self.meter_ports();
         self.ports.bytes_per_second.insert(node, bytes_per_second);
+        self.disturb_paths_of(node);
     }
 
     /// What is queued still leaves in order.
@@ -80,22 +83,21 @@ impl World {
         }
     }
 
-    /// Tells a node what it has carried since its last tick. Without meters it learns only whether it heard a node.
+    /// Tells a node what it has carried since its last tick, if ports are metered.
     pub(crate) fn report_carried(&mut self, node: NodeId) {
-        let has_heard = std::mem::take(&mut self.nodes.get_mut(&node).expect("it runs").arrival_times.is_fresh);
-        let carried = match &mut self.ports.carried {
-            Some(all) => all.remove(&node),
-            None => {
-                if has_heard {
-                    Some(NetworkBytes { from_nodes: 1, ..NetworkBytes::default() })
-                } else {
-                    None
-                }
-            }
-        };
-        if let Some(carried) = carried {
+        if let Some(carried) = self.ports.carried.as_mut().and_then(|all| all.remove(&node)) {
             self.input(CoreAddress { node, core: CoreId(0) }, Input::Transferred(carried));
         }
+    }
+
+    /// How long a packet would wait at the ports between two nodes, if their queues were first in, first out.
+    pub(crate) fn queue_delay(&self, from: NodeId, to: NodeId) -> Duration {
+        let wait = |way: PortDirection, node: NodeId| {
+            let messages = self.ports.queues.get(&way)?.iter().flat_map(|flow| &flow.queue);
+            let bytes: u64 = messages.map(|(left, _)| left).sum();
+            Some(QUEUE_TIME_MAX.min(Duration::from_micros(bytes * 1_000_000 / self.ports.bytes_per_second[&node])))
+        };
+        wait(PortDirection::In(to), to).or_else(|| wait(PortDirection::Out(from), from)).unwrap_or_default()
     }
 
     /// Queues a message at a limited port. Gives it back if there is none on its way.

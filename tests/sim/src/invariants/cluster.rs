@@ -17,7 +17,7 @@
 //! - No node gets a message that a correct peer would not send.
 //! - Each incarnation of a node has one data directory.
 //! - No record needs a version that is not enabled, and no older program can use the directory of a member once one is.
-//! - Only a node that was paused, or whose disk was slow, is marked as slow.
+//! - Only a node that was paused, or whose disk or paths were bad, is marked as slow or far.
 //! - All bounds hold.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,11 +73,12 @@ pub struct Checks {
     pub elected: u64,
     /// How often a node was marked as down.
     pub marked_down: u64,
-    downs: BTreeMap<NodeId, u64>, // the same for each
     /// Whether a core has ever called an upload or a delivery stalled.
     pub has_stalled: bool,
     /// How often a node was marked as slow.
     pub marked_slow: u64,
+    /// Records that marked a node as far away.
+    pub marked_far: u64,
     /// Checks made.
     pub made: u64,
     /// Copies that records declare lost.
@@ -153,9 +154,9 @@ impl Checks {
             secrets: BTreeMap::new(),
             elected: 0,
             marked_down: 0,
-            downs: BTreeMap::new(),
             has_stalled: false,
             marked_slow: 0,
+            marked_far: 0,
             made: 0,
             lost: 0,
             replaced: 0,
@@ -393,9 +394,8 @@ impl Checks {
                     *its_incarnation = incarnation;
                 }
             }
-            RecordBody::RingChange { node, up: false, .. } => {
+            RecordBody::RingChange { up: false, .. } => {
                 self.marked_down += 1;
-                *self.downs.entry(node).or_default() += 1;
             }
             RecordBody::Lost(lost) => {
                 // A holder must not give up copies that it still has.
@@ -420,10 +420,16 @@ impl Checks {
             }
             RecordBody::Slow { node, slow: true, .. } => {
                 (self.made, self.marked_slow) = (self.made + 1, self.marked_slow + 1);
-                let has_flapped = self.downs.get(&node).is_some_and(|downs| *downs >= 2) && disks.has_flapped(node);
                 assert!(
-                    disks.was_slowed(node) || has_flapped,
+                    disks.was_slowed(node) || disks.had_bad_paths(node),
                     "record {index} says that {node} is slow, but it never was"
+                );
+            }
+            RecordBody::Far { node, far: true, .. } => {
+                self.marked_far += 1;
+                assert!(
+                    disks.was_slowed(node) || disks.had_bad_paths(node),
+                    "record {index} says that {node} is far away, but it never was"
                 );
             }
             RecordBody::Voters { .. } => self.elected += 1,

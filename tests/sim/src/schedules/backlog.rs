@@ -104,7 +104,7 @@ impl Run {
 
     fn disruptions(&self) -> (Option<Term>, u64) {
         let terms = self.world.nodes().into_iter().filter_map(|node| Some(self.world.raft_status(node)?.term));
-        (terms.max(), self.world.checks.marked_down + self.world.checks.marked_slow)
+        (terms.max(), self.world.checks.marked_down + self.world.checks.marked_slow + self.world.checks.marked_far)
     }
 
     /// Returns how many images were accepted meanwhile.

@@ -13,9 +13,7 @@ use crate::invariants::oracle::WantedDelivery;
 use crate::scenario::{Run, RunSummary};
 use crate::users::transfers::{InboxUser, SenderUser, register};
 
-/// A camera takes a frame this often, unless it still waits for the last one.
-const FRAME_INTERVAL: Duration = Duration::from_millis(500);
-const FRAME_BYTES: u64 = 200_000;
+const FRAMES: Frames = Frames { interval: Duration::from_millis(500), bytes: 200_000 };
 /// The time that the cluster gets to react.
 const REACTION_TIME: Duration = Duration::from_secs(15);
 
@@ -51,10 +49,18 @@ impl Defect {
     ];
 }
 
+/// What the cameras take.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Frames {
+    /// A camera takes a frame this often, unless it still waits for the last one.
+    pub interval: Duration,
+    pub bytes: u64,
+}
+
 /// What one camera has achieved.
 #[derive(Clone, Copy, Debug, Default)]
-struct CameraResult {
-    frames: u64,
+pub(super) struct CameraResult {
+    pub frames: u64,
     gap: Duration, // the longest time without an accepted frame
 }
 
@@ -128,7 +134,7 @@ impl Run {
             self.submit_from(0, number % self.names.len(), 1_000_000);
         }
         self.pass(REACTION_TIME);
-        assert_eq!(self.world.checks.marked_slow, 0, "a busy node is marked");
+        assert_eq!(self.world.checks.marked_slow + self.world.checks.marked_far, 0, "a busy node is marked");
         self.settle();
     }
 
@@ -137,10 +143,12 @@ impl Run {
         self.set_up_cameras(2);
         self.world.meter_ports();
         self.world.lines.nodes.delay = Duration::from_millis(150);
+        self.cut_all_power(self.world.now); // A node remembers its shortest round trips.
+        self.pass(Duration::from_secs(10));
         self.run_cameras(Duration::from_secs(10));
         self.world.limit_port(self.world.nodes()[0], 100_000);
         self.run_cameras(Duration::from_secs(10));
-        assert_eq!(self.world.checks.marked_slow, 0, "a far node is marked");
+        assert_eq!(self.world.checks.marked_slow + self.world.checks.marked_far, 0, "a far node is marked");
         self.world.lines.nodes.delay = Duration::ZERO;
         self.settle();
     }
@@ -152,7 +160,11 @@ impl Run {
             self.world.crash(node, Fault::Kill);
             self.run_cameras(Duration::from_secs(7));
         }
-        assert_eq!(self.world.checks.marked_slow, 0, "a node that has restarted is marked");
+        assert_eq!(
+            self.world.checks.marked_slow + self.world.checks.marked_far,
+            0,
+            "a node that has restarted is marked"
+        );
         self.settle();
     }
 
@@ -241,7 +253,7 @@ impl Run {
         self.send(want);
     }
 
-    fn home_of(&self, name: &str) -> NodeId {
+    pub(super) fn home_of(&self, name: &str) -> NodeId {
         self.world.checks.ring().home(name).expect("nodes are up").node
     }
 
@@ -281,13 +293,17 @@ impl Run {
         takes
     }
 
-    /// Each sender is a live camera for `duration`, and sends to the receivers in turn.
     fn run_cameras(&mut self, duration: Duration) -> Vec<CameraResult> {
+        self.film(FRAMES, duration)
+    }
+
+    /// Each sender is a live camera for `duration`, and sends to the receivers in turn.
+    pub(super) fn film(&mut self, frames: Frames, duration: Duration) -> Vec<CameraResult> {
         let count = self.senders.len();
         let began = self.world.now;
         let mut takes = vec![CameraResult::default(); count];
         let mut idle_since = vec![began; count];
-        for step in 0..micros(duration) * count as u64 / micros(FRAME_INTERVAL) {
+        for step in 0..micros(duration) * count as u64 / micros(frames.interval) {
             let camera = step as usize % count;
             let now = self.world.now;
             let take = &mut takes[camera];
@@ -295,9 +311,9 @@ impl Run {
             if self.senders[camera].is_idle() {
                 take.frames += 1;
                 idle_since[camera] = now;
-                self.submit_from(camera, (camera + take.frames as usize) % self.names.len(), FRAME_BYTES);
+                self.submit_from(camera, (camera + take.frames as usize) % self.names.len(), frames.bytes);
             }
-            let next_frame_at = began + Duration::from_micros((step + 1) * micros(FRAME_INTERVAL) / count as u64);
+            let next_frame_at = began + Duration::from_micros((step + 1) * micros(frames.interval) / count as u64);
             self.pass(next_frame_at - now);
         }
         takes

@@ -85,7 +85,7 @@ impl World {
         }
     }
 
-    fn slow_nodes(&self) -> Vec<NodeId> {
+    pub(super) fn slow_nodes(&self) -> Vec<NodeId> {
         self.checks.ring().slow().collect()
     }
 

@@ -250,6 +250,12 @@ impl Survey {
         self.newest().is_some_and(|newest| newest.slow.contains(&node))
     }
 
+    /// The round trip from `node` to most other nodes, if it has said so.
+    pub fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        let round_trip_us = self.conditions.get(&node)?.paths?.round_trip_us;
+        if round_trip_us > 0 { Some(Duration::from_micros(round_trip_us)) } else { None }
+    }
+
     /// Images with a copy on a node that is down. Without a majority no node is recorded as down; then this is a lower
     /// bound.
     pub fn copies_down(&self) -> Option<u64> {
@@ -385,6 +391,7 @@ impl Survey {
             "up": member.is_some_and(|member| member.up),
             "gone": self.is_gone(node),
             "slow": self.is_slow(node),
+            "far": member.is_some_and(|member| member.far),
             "voter": member.is_some_and(|member| member.voter),
             "client": member.map(|member| member.client_address.clone()),
             "peer": member.map(|member| member.peer_address.clone()),
@@ -463,6 +470,10 @@ fn condition_json(condition: &NodeCondition) -> Value {
         "stalled": {
             "uploads": condition.stalled_uploads, "deliveries": condition.stalled_deliveries, "relays": condition.stalled_relays,
         },
+        "paths": condition.paths.map(|paths| json!({
+            "round_trip_us": paths.round_trip_us, "added_delay_us": paths.added_delay_us,
+            "jitter_us": paths.jitter_us, "loss_per_mille": paths.loss_per_mille,
+        })),
         "discarded": Value::from_iter(condition.discarded.iter().map(|(reason, messages)| (reason.as_str(), messages))),
     })
 }

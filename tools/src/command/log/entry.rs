@@ -88,7 +88,7 @@ pub enum RecordKind {
     Version,
     /// The records of a newer version may be used from then on.
     Enable,
-    /// A node was found to be slow, or to have recovered.
+    /// A node was found to be slow or far away, or no longer.
     Slow,
     /// A node's memory, or how full it is, has changed.
     Capacity,
@@ -139,7 +139,7 @@ impl<'a> PrintableEntry<'a> {
                 RecordBody::Probe { .. } => RecordKind::Probe,
                 RecordBody::Enable { .. } => RecordKind::Enable,
                 RecordBody::Capacity(_) => RecordKind::Capacity,
-                RecordBody::Slow { .. } => RecordKind::Slow,
+                RecordBody::Slow { .. } | RecordBody::Far { .. } => RecordKind::Slow,
                 RecordBody::ChangeInbox(..) | RecordBody::Postpone(_) => RecordKind::Inbox,
                 RecordBody::Forward(_) => RecordKind::Forward,
                 RecordBody::ChangeHistory(HistoryChange { body: HistoryAction::DeleteWaiting { .. }, .. }) => {
@@ -316,6 +316,8 @@ impl<'a> PrintableEntry<'a> {
             RecordBody::Gone { node, incarnation } => format!("{node} {incarnation} is gone"),
             RecordBody::Slow { node, incarnation, slow: true } => format!("{node} {incarnation} is slow"),
             RecordBody::Slow { node, incarnation, slow: false } => format!("{node} {incarnation} has recovered"),
+            RecordBody::Far { node, incarnation, far: true } => format!("{node} {incarnation} is far away"),
+            RecordBody::Far { node, incarnation, far: false } => format!("{node} {incarnation} is no longer far away"),
             RecordBody::Voters { nodes } => format!("{} vote", list(nodes, ToString::to_string)),
             RecordBody::Leave { node, .. } => format!("{node} leaves"),
             RecordBody::Grant(grant) if grant.is_revoked() => format!("{:?} of {} is revoked", grant.key, grant.name),
@@ -428,6 +430,9 @@ impl<'a> PrintableEntry<'a> {
             RecordBody::Enable { version, is_new: _ } => json!({ "version": version.0 }),
             RecordBody::Slow { node, incarnation, slow } => {
                 json!({ "node": node.0, "incarnation": incarnation.0, "slow": slow })
+            }
+            RecordBody::Far { node, incarnation, far } => {
+                json!({ "node": node.0, "incarnation": incarnation.0, "far": far })
             }
             RecordBody::Timeline { id, election, .. } => {
                 json!({ "timeline": format!("{id:016x}"), "election": election.as_ref().map(elections::json_of) })

@@ -1015,6 +1015,7 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         | RecordBody::Capacity(_)
         | RecordBody::RepairRate { .. }
         | RecordBody::Slow { .. }
+        | RecordBody::Far { .. }
         | RecordBody::Set(_)
         | RecordBody::Seat(_)
         | RecordBody::Revoke { .. }

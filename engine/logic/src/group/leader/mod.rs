@@ -16,7 +16,7 @@
 //! | `rereplication`, `replacements` | which nodes are gone, and who gets new copies; holders to be replaced |
 //! | `copy_fence` | which reports of new copies are outdated |
 //! | `join_requests`, `copy_checks` | admits new and rejoining nodes; whose copies can be relied on |
-//! | `slow_nodes` | which nodes are slow, and when they have recovered |
+//! | `slow_nodes` | which nodes are slow or far away, and when they have recovered |
 //! | `voters` | who should vote, and the next step towards that |
 
 mod activity;
@@ -58,7 +58,7 @@ use proto::versions::Version;
 use self::admission::Proposer;
 use self::join_requests::JoinContext;
 use self::rereplication::Rereplicator;
-use self::slow_nodes::SlowNodeDetector;
+use self::slow_nodes::{Mark, SlowNodeDetector};
 use self::voters::VoterChange;
 use crate::group::consensus::{RaftManager, RaftStatus, group_address};
 use crate::group::membership::identity::Membership;
@@ -100,6 +100,7 @@ struct Leadership {
     has_found_superfluous: bool,
     rereplicator: Rereplicator,
     slow_nodes: SlowNodeDetector,
+    far_nodes: SlowNodeDetector,
     /// When to check next for changes of voters, and for members to remove.
     members_check_due: Timestamp,
 }
@@ -115,6 +116,7 @@ impl LeaderDuties {
                 log_time_then,
                 wall_time_then: now.wall,
                 release_cursor: Some(LogIndex(0)),
+                far_nodes: SlowNodeDetector::new(Mark::Far),
                 ..Leadership::default()
             });
             self.proposer.fence.begin(state.applied());
@@ -248,6 +250,11 @@ impl LeaderDuties {
             for record in leadership.slow_nodes.on_tick(state.ring(), now) {
                 proposer.propose(None, record);
             }
+            if state.enabled() >= Version::PATHS {
+                for record in leadership.far_nodes.on_tick(state.ring(), now) {
+                    proposer.propose(None, record);
+                }
+            }
             leadership.rereplicator.on_tick(state, proposer, now, log_time);
         } else {
             manager.set_retiring(false);
@@ -267,9 +274,10 @@ impl LeaderDuties {
     }
 
     /// Notes the lag that a node reports.
-    pub fn on_lag(&mut self, node: NodeId, lag: Duration, now: Now) {
+    pub fn on_lag(&mut self, node: NodeId, lag: Duration, delay: Duration, now: Now) {
         if let Some(leadership) = &mut self.leadership {
             leadership.slow_nodes.on_lag(node, lag, now);
+            leadership.far_nodes.on_lag(node, delay, now);
         }
     }
 

@@ -1,4 +1,5 @@
-//! Detects slow nodes. Each node reports its own lag (`io::lag`), and the leader compares them, with hysteresis.
+//! Detects slow nodes. Each node reports its own lag (`membership::lags`), and the leader compares them, with
+//! hysteresis. Nodes that are far away are found in the same way, by their round trips.
 //!
 //! ```text
 //! fast --much slower than most nodes, for SLOW_AFTER--> slow --not half as slow, for its probation--> fast
@@ -18,15 +19,24 @@ use proto::time::{Timestamp, micros, millis};
 
 use crate::io::events::Now;
 use crate::io::limits::{
-    LAG_TTL, MEMBERSHIP_CHECK_INTERVAL, RECOVERED_AFTER, RECOVERED_AFTER_MAX, SLOW_AFTER, SLOW_FACTOR, SLOW_LAG,
-    SLOW_PROBE_INTERVAL,
+    FAR_DELAY, LAG_TTL, MEMBERSHIP_CHECK_INTERVAL, RECOVERED_AFTER, RECOVERED_AFTER_MAX, SLOW_AFTER, SLOW_FACTOR,
+    SLOW_LAG, SLOW_PROBE_INTERVAL,
 };
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 
-/// Marks nodes as slow by comparing their lags, with hysteresis. The maps have only members.
+/// Which flag of a member a detector decides.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Mark {
+    #[default]
+    Slow,
+    Far,
+}
+
+/// Marks nodes by comparing their lags, with hysteresis. The maps have only members.
 #[derive(Debug, Default)]
 pub(super) struct SlowNodeDetector {
+    mark: Mark,
     /// The last report, and when it came; nodes without one have no lag.
     lags: SmallMap<NodeId, (Duration, Timestamp)>,
     /// For nodes whose measured speed contradicts the ring: whether they seem slow, and since when.
@@ -38,7 +48,44 @@ pub(super) struct SlowNodeDetector {
     probe_due: Timestamp,
 }
 
+impl Mark {
+    fn is_on(self, member: &Member) -> bool {
+        match self {
+            Mark::Slow => member.slow,
+            Mark::Far => member.far,
+        }
+    }
+
+    fn lag_min(self) -> Duration {
+        match self {
+            Mark::Slow => SLOW_LAG,
+            Mark::Far if Mutant::FarUnjudged.is_planted() => Duration::MAX,
+            Mark::Far => FAR_DELAY,
+        }
+    }
+
+    /// Logs the verdict, and returns its record.
+    fn announce(self, member: &Member, is_on: bool, lag: Duration) -> RecordBody {
+        let &Member { node, incarnation, .. } = member;
+        let lag_ms = millis(lag);
+        match (self, is_on) {
+            (Mark::Slow, true) => tracing::warn!(%node, lag_ms, "a node is much slower than the others: avoiding it"),
+            (Mark::Slow, false) => tracing::info!(%node, "a slow node has recovered"),
+            (Mark::Far, true) => tracing::info!(%node, round_trip_ms = lag_ms, "a node is far away: using it last"),
+            (Mark::Far, false) => tracing::info!(%node, "a node is no longer far away"),
+        }
+        match self {
+            Mark::Slow => RecordBody::Slow { node, incarnation, slow: is_on },
+            Mark::Far => RecordBody::Far { node, incarnation, far: is_on },
+        }
+    }
+}
+
 impl SlowNodeDetector {
+    pub fn new(mark: Mark) -> SlowNodeDetector {
+        SlowNodeDetector { mark, ..SlowNodeDetector::default() }
+    }
+
     /// Notes the lag that a node reports.
     pub fn on_lag(&mut self, node: NodeId, lag: Duration, now: Now) {
         self.lags.insert(node, (lag, now.mono));
@@ -52,20 +99,22 @@ impl SlowNodeDetector {
             return records;
         }
         self.check_due = now + MEMBERSHIP_CHECK_INTERVAL;
+        let mark = self.mark;
         self.lags.retain(|_, (_, heard_at)| now < *heard_at + LAG_TTL);
         self.recovered.retain(|node, (_, ended_at)| {
-            ring.member(*node).is_some_and(|member| member.slow || now < *ended_at + RECOVERED_AFTER_MAX)
+            ring.member(*node).is_some_and(|member| mark.is_on(member) || now < *ended_at + RECOVERED_AFTER_MAX)
         });
         let up = || ring.members().iter().filter(|member| member.up);
         let mut lags: Vec<Duration> = up().map(|member| self.lag(member.node)).collect();
         lags.sort_unstable();
         let before = std::mem::take(&mut self.pending_verdicts);
-        let mut marks_left = (ring.members().len().saturating_sub(1) / 2).saturating_sub(ring.slow().count());
+        let marked = ring.members().iter().filter(|member| mark.is_on(member)).count();
+        let mut marks_left = (ring.members().len().saturating_sub(1) / 2).saturating_sub(marked);
         // Long pauses make a node count as down now and then. That is no recovery.
-        for member in ring.members().iter().filter(|member| member.up || !member.slow) {
+        for member in ring.members().iter().filter(|member| member.up || !mark.is_on(member)) {
             let node = member.node;
             let slow = self.seems_slow(member, &lags);
-            if slow == member.slow || slow && marks_left == 0 {
+            if slow == mark.is_on(member) || slow && marks_left == 0 {
                 continue;
             }
             let since = before.get(&node).filter(|(due, _)| *due == slow).map_or(now, |(_, since)| *since);
@@ -76,16 +125,14 @@ impl SlowNodeDetector {
             }
             if slow {
                 marks_left -= 1;
-                tracing::warn!(%node, lag_ms = millis(self.lag(node)), "a node is much slower than the others: avoiding it");
             } else {
-                tracing::info!(%node, "a slow node has recovered");
                 self.recovered.insert(node, (wait, now));
             }
-            records.push(RecordBody::Slow { node, incarnation: member.incarnation, slow });
+            records.push(mark.announce(member, slow, self.lag(node)));
         }
         // A disk shows its speed only when it writes.
         let has_suspect = self.pending_verdicts.values().any(|(slow, _)| *slow);
-        if has_suspect || now >= self.probe_due && up().any(|member| member.slow) {
+        if mark == Mark::Slow && (has_suspect || now >= self.probe_due && up().any(|member| member.slow)) {
             self.probe_due = now + SLOW_PROBE_INTERVAL;
             records.push(RecordBody::Probe { payload: Vec::new() });
         }
@@ -100,10 +147,13 @@ impl SlowNodeDetector {
     fn seems_slow(&self, member: &Member, lags: &[Duration]) -> bool {
         let lag = self.lag(member.node);
         // To become slow, it is compared with more than half of all nodes; to stay slow, with half of the others.
-        let (lag, faster) =
-            if member.slow { (lag.saturating_mul(2), (lags.len() / 2).max(1)) } else { (lag, lags.len() / 2 + 1) };
+        let (lag, faster) = if self.mark.is_on(member) {
+            (lag.saturating_mul(2), (lags.len() / 2).max(1))
+        } else {
+            (lag, lags.len() / 2 + 1)
+        };
         let is_behind = lags.get(faster - 1).is_some_and(|other| micros(*other) <= micros(lag) / SLOW_FACTOR);
-        lag >= SLOW_LAG && (is_behind || Mutant::SlowAmongEquals.is_planted())
+        lag >= self.mark.lag_min() && (is_behind || Mutant::SlowAmongEquals.is_planted())
     }
 
     fn probation(&self, node: NodeId) -> Duration {
@@ -123,7 +173,7 @@ mod tests {
     fn check(phases: &[(u64, &[u64])], expected: &str) {
         let members = (1..=phases[0].1.len() as u64).map(NodeId).map(Member::new).collect();
         let mut ring = Ring::new(RingEpoch(1), members);
-        let mut detector = SlowNodeDetector::default();
+        let mut detector = SlowNodeDetector::new(Mark::Slow);
         let mut now = Now::default();
         let mut verdicts = Vec::new();
         let ticks =
@@ -165,7 +215,7 @@ mod tests {
     #[test]
     fn nobody_is_slow_while_all_count_as_down() {
         let ring = Ring::new(RingEpoch(1), vec![Member { up: false, ..Member::new(NodeId(1)) }]);
-        let mut detector = SlowNodeDetector::default();
+        let mut detector = SlowNodeDetector::new(Mark::Slow);
         detector.on_lag(NodeId(1), Duration::from_secs(1), Now::default());
         assert_eq!(detector.on_tick(&ring, Now::default()), []);
     }

@@ -108,7 +108,7 @@ impl VoterPlanner<'_> {
                 let beside = chosen.iter().filter(|node| !ring.is_in_other_zone(member, &[**node])).count();
                 let votes = self.voters.contains(&member.node);
                 let leads = member.node == self.node;
-                (grade, Reverse(beside), votes, leads, !member.slow, Reverse(member.node))
+                (grade, Reverse(beside), votes, leads, !member.is_avoided(), Reverse(member.node))
             };
             let Some(best) = (0..left.len()).max_by_key(|&place| rank(&left[place])) else { break };
             chosen.push(left.swap_remove(best).0.node);

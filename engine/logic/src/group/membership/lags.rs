@@ -1,5 +1,5 @@
-//! Reports this node's lag to the leader: that of its slowest core, or a large one if its network is at fault. A node
-//! without lag sends nothing.
+//! Reports this node's lag to the leader: that of its slowest core, or that of its network. With it goes its distance
+//! from the others. A node with neither sends nothing.
 
 use std::time::Duration;
 
@@ -7,56 +7,69 @@ use proto::condition::NodeCondition;
 use proto::ids::{CoreId, NodeId};
 use proto::peer::PeerMessage;
 use proto::time::micros;
+use proto::versions::Version;
 
-use super::flaps::FlapDetector;
-use super::port::PortMonitor;
+use super::path_quality::{PathQuality, PathVerdict};
+use super::reachability::Reachability;
 use crate::group::consensus::group_address;
 use crate::io::context::Context;
 use crate::io::events::CoreLag;
 use crate::io::lag::node_lag;
-use crate::io::limits::{LAG_MIN, NETWORK_LAG};
+use crate::io::limits::{DELAY_MIN, LAG_MIN, SLOW_LAG};
 use crate::io::small_map::SmallMap;
 
 /// Collects the cores' lags, and reports the worst to the leader.
 #[derive(Debug, Default)]
 pub(crate) struct LagReporter {
-    pub network_port: PortMonitor,
-    pub flaps: FlapDetector,
+    pub paths: PathQuality,
     /// The last report of each core.
     of_cores: SmallMap<CoreId, CoreLag>,
-    reported_lag: Duration,
-    // Both flags stay set as long as the node is marked as slow.
-    had_slow_port: bool,
-    has_flapped: bool,
+    had_news: bool,
+    /// The last verdict that sufficed for a mark. It stays as long as the node is marked as slow.
+    finding: PathVerdict,
+    delay: Duration,
 }
 
 impl LagReporter {
-    /// Notes a core's lag. Core 0's report triggers the one to the leader. See `PortMonitor::sample` for `is_near`.
-    pub fn on_core(&mut self, cx: &mut Context<'_>, core: CoreId, lag: CoreLag, is_near: Option<bool>) {
+    /// Notes a core's lag. Core 0's report triggers the one to the leader.
+    pub fn on_core(&mut self, cx: &mut Context<'_>, core: CoreId, lag: CoreLag, reachability: &Reachability) {
         self.of_cores.insert(core, lag);
         if core != CoreId(0) {
             return;
         }
-        let is_marked_slow = cx.view.ring.member(cx.me.node).is_some_and(|member| member.slow);
-        self.network_port.sample(cx.now, is_near, is_marked_slow);
-        let has_slow_port = self.network_port.is_slow(cx.now);
-        let is_flapping = self.flaps.is_flapping(cx.now);
-        self.had_slow_port = has_slow_port || self.had_slow_port && is_marked_slow;
-        self.has_flapped = is_flapping || self.has_flapped && is_marked_slow;
+        let mut verdict = self.paths.sample(cx.now.mono, &cx.view.ring, cx.me.node, &reachability.round_trips());
+        if cx.view.enabled < Version::PATHS {
+            // Older nodes do not say when their ports are full, and report nothing to compare these with.
+            verdict = PathVerdict {
+                is_starved: verdict.is_starved,
+                is_flapping: verdict.is_flapping,
+                ..PathVerdict::default()
+            };
+        }
+        self.delay = verdict.delay;
+        if verdict.lag() >= SLOW_LAG {
+            self.finding = verdict;
+        } else if !cx.view.ring.member(cx.me.node).is_some_and(|member| member.slow) {
+            self.finding = PathVerdict::default();
+        }
         if cx.view.leader == NodeId(0) {
             return;
         }
-        let network_lag = if has_slow_port || is_flapping { NETWORK_LAG } else { Duration::ZERO };
-        let lag = node_lag(self.of_cores.values().copied()).max(network_lag);
-        // Also report the first lag below the threshold, so that the leader learns of the recovery.
-        if lag.max(std::mem::replace(&mut self.reported_lag, lag)) >= LAG_MIN {
-            cx.send(group_address(cx.view.leader), PeerMessage::Lag { lag_us: micros(lag) });
+        let lag = node_lag(self.of_cores.values().copied()).max(verdict.lag());
+        let has_news = lag >= LAG_MIN || verdict.delay >= DELAY_MIN;
+        // Also send the first report below the thresholds, so that the leader learns of the recovery.
+        if std::mem::replace(&mut self.had_news, has_news) || has_news {
+            let report = PeerMessage::Lag { lag_us: micros(lag), delay_us: micros(verdict.delay) };
+            cx.send(group_address(cx.view.leader), report);
         }
     }
 
-    /// Adds why the node is slow, if its network is the cause.
+    /// Adds what the node has found out about its network.
     pub fn report(&self, condition: &mut NodeCondition) {
-        condition.has_slow_port = self.had_slow_port;
-        condition.is_flapping = self.has_flapped;
+        condition.has_slow_port = self.finding.is_starved;
+        condition.is_flapping = self.finding.is_flapping;
+        let mut evidence = self.finding.evidence();
+        evidence.round_trip_us = micros(self.delay);
+        condition.paths = Some(evidence);
     }
 }

@@ -36,11 +36,6 @@ impl LastHeard {
         self.last_message_at.insert(from, now.mono);
     }
 
-    /// Since when this core has been running without a pause.
-    pub fn awake_since(&self) -> Timestamp {
-        self.awake_since
-    }
-
     /// When this node last heard from `node`; the clock's origin if never.
     pub fn last_message_at(&self, node: NodeId) -> Timestamp {
         self.last_message_at.get(&node).copied().unwrap_or(Timestamp::ZERO)

@@ -7,7 +7,7 @@
 //! | `restore_detector` | whether a start in a copy of the directory is a move or a restore |
 //! | `last_heard`, `reachability` | which nodes are alive; which answer, and who should lead in a partial partition |
 //! | `paths` | when connections are renewed, and who gets small packets |
-//! | `port`, `flaps` | whether this node's network port is slow; whether its network keeps failing |
+//! | `path_quality`, `path_history`, `port` | how bad most of this node's paths are; the results of one; how much its port carries |
 //! | `clocks` | the time on which the voters' clocks agree |
 //! | `catch_up` | whether this node's state is current |
 //! | `lags`, `capacity` | reports this node's lag, its memory, and how full it is |
@@ -20,10 +20,11 @@ pub(super) mod capacity;
 pub(crate) mod catch_up;
 pub(crate) mod clocks;
 pub(super) mod copy_sampler;
-mod flaps;
 pub mod identity;
 pub(crate) mod lags;
 pub(crate) mod last_heard;
+pub(crate) mod path_history;
+mod path_quality;
 pub(crate) mod paths;
 pub(crate) mod port;
 pub(crate) mod reachability;

@@ -15,7 +15,7 @@ use proto::ids::NodeId;
 use proto::peer::{ClockReading, PeerMessage};
 use proto::time::Timestamp;
 
-use super::port::PeakRates;
+use super::path_history::PeerReport;
 use crate::group::consensus::group_address;
 use crate::group::state::State;
 use crate::io::context::Context;
@@ -127,7 +127,7 @@ impl Reachability {
         from: NodeId,
         mut missing: Vec<NodeId>,
         can_lead: bool,
-        peaks: PeakRates,
+        report: PeerReport,
         clock: ClockReading,
     ) {
         for &node in &missing {
@@ -138,10 +138,17 @@ impl Reachability {
         let answers =
             |node: &NodeId| self.probes.get(node).is_some_and(|probe| probe.has_answered && probe.missed <= 1);
         missing.retain(|node| is_no_worse && answers(node));
-        cx.send(
-            group_address(from),
-            PeerMessage::Pong { reached: missing, peak: peaks.all, nodes_peak: peaks.from_nodes, clock: Some(clock) },
-        );
+        let PeerReport { peaks, is_port_full, packets } = report;
+        let pong = PeerMessage::Pong {
+            reached: missing,
+            peak: peaks.all,
+            nodes_peak: peaks.from_nodes,
+            clock: Some(clock),
+            is_port_full,
+            packets_sent: packets.sent,
+            packets_lost: packets.lost,
+        };
+        cx.send(group_address(from), pong);
         if self.unreached.contains(&from) {
             self.ping(cx, from); // It may be back.
         }

@@ -180,7 +180,10 @@ impl HolderStage {
         let others = others.filter(|address| *address != cx.me);
         let mut others: Vec<CoreAddress> = others.collect();
         others.sort_by_key(|other| {
-            cx.view.ring.member(other.node).map_or((true, true), |it| (!it.up || cx.is_suspect(it.node), it.slow))
+            cx.view
+                .ring
+                .member(other.node)
+                .map_or((true, true), |it| (!it.up || cx.is_suspect(it.node), it.is_avoided()))
         });
         repair.holders = Some(others);
         self.fetch_next(cx, object);

@@ -195,6 +195,21 @@ impl MemberTable {
         ApplyOutcome::Changed
     }
 
+    /// Applies `RecordBody::Far`.
+    pub(crate) fn mark_far(
+        &mut self,
+        index: LogIndex,
+        node: NodeId,
+        incarnation: Incarnation,
+        far: bool,
+    ) -> ApplyOutcome {
+        let Some(known) = self.get(node).filter(|known| known.incarnation == incarnation && known.far != far) else {
+            return ApplyOutcome::Ignored;
+        };
+        self.upsert(index, Member { far, ..known.clone() });
+        ApplyOutcome::Changed
+    }
+
     /// Applies `RecordBody::Gone`.
     pub(crate) fn mark_gone(&mut self, node: NodeId, incarnation: Incarnation) -> ApplyOutcome {
         let is_known = self.get(node).is_some_and(|member| member.incarnation == incarnation);
@@ -257,6 +272,7 @@ impl MemberTable {
         if let Some(nonce) = rejoin {
             comeback = Some(Comeback::Rejoined(node));
             member.slow = false;
+            member.far = false;
             self.rejoined.insert(node, nonce);
             self.removed.remove(&node);
         }

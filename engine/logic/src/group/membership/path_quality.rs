@@ -1,0 +1,234 @@
+//! Judges this node's network by the results of its paths to other nodes, whatever is wrong with it.
+//!
+//! Each measure is the one that *most* paths reach, so one bad node raises its own measures and nobody else's. They
+//! become a lag, and the leader marks a node whose lag is far above the others' (`leader::slow_nodes`). Steady delay is
+//! reported apart, since distance is no fault. See `docs/design/failures.md#bad-paths`.
+
+use std::time::Duration;
+
+use proto::ids::NodeId;
+use proto::paths::{PacketCounts, PathEvidence};
+use proto::ring::Ring;
+use proto::time::{Timestamp, micros};
+
+use super::path_history::{PathHistory, PathSample, PeerReport};
+use super::port::PortRates;
+use crate::io::limits::{NETWORK_LAG, SLOW_LAG};
+use crate::io::mutant::Mutant;
+use crate::io::small_map::SmallMap;
+use crate::io::traffic::CoreTraffic;
+
+/// The most paths that are followed.
+const PATHS_MAX: usize = 64;
+/// This loss counts as `SLOW_LAG`. Each lost packet that no other follows costs a timeout of 200 ms.
+const SLOW_LOSS_PER_MILLE: u32 = 20;
+/// A round trip that has grown by this much may include the queue of a port.
+const QUEUE_DELAY: Duration = Duration::from_millis(5);
+/// From this many bytes a second on, a port's queue overflows before it shows in the round trip.
+const FAST_RATE: u64 = 10_000_000;
+/// A port counts as full for this long, since a ping may slip through between two bursts.
+const FULL_TIME: Duration = Duration::from_secs(2);
+/// How long a queue counts against a node that is marked. It forms only with images, and each new try delays senders.
+const QUEUE_MEMORY: Duration = Duration::from_secs(30);
+/// Two outages within this time count, for twice the time between them.
+const OUTAGES_APART_MAX: Duration = Duration::from_secs(60);
+/// They count for at least this long.
+const FLAPPING_TIME_MIN: Duration = Duration::from_secs(10);
+
+/// What most of this node's paths show.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct PathVerdict {
+    pub delay: Duration,
+    /// The part of `delay` that is new, and may be a queue.
+    pub added_delay: Duration,
+    pub jitter: Duration,
+    pub loss_per_mille: u16,
+    pub is_starved: bool,
+    pub is_flapping: bool,
+}
+
+/// The paths of this node, and its port.
+#[derive(Debug, Default)]
+pub(crate) struct PathQuality {
+    /// The traffic of all cores since the last sample.
+    gathered: CoreTraffic,
+    sampled_at: Option<Timestamp>,
+    port: PortRates,
+    paths: SmallMap<NodeId, PathHistory>,
+    /// The last that was known: with one path left, nobody can tell which end is far.
+    delay: Duration,
+    full_until: Timestamp,
+    /// The last verdict that showed a queue, and when that was.
+    last_queue: Option<(PathVerdict, Timestamp)>,
+    is_out: bool,
+    last_outage_at: Option<Timestamp>,
+    flapping_until: Timestamp,
+}
+
+impl PathVerdict {
+    /// The lag that stands for it. Distance is no part of that.
+    pub fn lag(&self) -> Duration {
+        if self.is_starved || self.is_flapping {
+            return NETWORK_LAG;
+        }
+        self.added_delay.max(self.jitter).max(self.loss_lag())
+    }
+
+    /// The measures that suffice for a mark.
+    pub fn evidence(&self) -> PathEvidence {
+        let mut evidence = PathEvidence::default();
+        if self.loss_lag() >= SLOW_LAG {
+            evidence.loss_per_mille = self.loss_per_mille;
+        }
+        if self.jitter >= SLOW_LAG {
+            evidence.jitter_us = micros(self.jitter);
+        }
+        if self.added_delay >= SLOW_LAG {
+            evidence.added_delay_us = micros(self.added_delay);
+        }
+        evidence
+    }
+
+    fn loss_lag(&self) -> Duration {
+        SLOW_LAG * u32::from(self.loss_per_mille) / SLOW_LOSS_PER_MILLE
+    }
+}
+
+impl PathQuality {
+    /// Adds a core's traffic.
+    pub fn add(&mut self, traffic: CoreTraffic) {
+        self.gathered += traffic;
+    }
+
+    pub fn on_pong(&mut self, from: NodeId, report: PeerReport) {
+        if let Some(path) = self.paths.get_mut(&from) {
+            path.on_pong(report);
+        }
+    }
+
+    /// What a pong tells `to`.
+    pub fn report_for(&self, to: NodeId, now: Timestamp) -> PeerReport {
+        let packets = self.paths.get(&to).map_or(PacketCounts::default(), PathHistory::sent);
+        PeerReport { peaks: self.port.peaks(), is_port_full: now < self.full_until, packets }
+    }
+
+    /// Takes a sample, and judges; call it every `REPORT_INTERVAL`. `pings` has the latest round trips.
+    pub(super) fn sample(
+        &mut self,
+        now: Timestamp,
+        ring: &Ring,
+        me: NodeId,
+        pings: &[(NodeId, Duration)],
+    ) -> PathVerdict {
+        let traffic = std::mem::take(&mut self.gathered);
+        let Some(since) = self.sampled_at.replace(now) else { return PathVerdict::default() };
+        self.port.add(now - since, traffic.bytes, ring.member(me).is_some_and(|member| member.is_avoided()));
+        self.choose_paths(&traffic, ring, me);
+        let mut samples = Vec::new();
+        for (node, path) in self.paths.iter_mut() {
+            let is_queued = traffic.queued.contains(node);
+            let is_slow = self.port.is_far_below(self.port.peaks())
+                || self.port.is_far_below(path.peer().peaks) && !Mutant::PortUncompared.is_planted();
+            let sample = PathSample {
+                tcp: traffic.tcp.get(node).copied(),
+                ping: pings.iter().find(|(pinged, _)| pinged == node).map(|(_, round_trip)| *round_trip),
+                has_images: is_queued || traffic.active.contains(node),
+                is_starved: is_queued && (is_slow || Mutant::BusyPortIsSlow.is_planted()),
+            };
+            path.observe(&sample);
+            samples.push(sample);
+        }
+        let is_busy = self.is_busy();
+        if is_busy && self.of_most(PathHistory::queue_delay).is_some_and(|delay| delay >= QUEUE_DELAY) {
+            self.full_until = now + FULL_TIME;
+        }
+        let may_be_full = now < self.full_until || is_busy && self.port.rate() >= FAST_RATE;
+        let is_full = may_be_full && !Mutant::BusyPortIsSlow.is_planted();
+        for (path, sample) in self.paths.values_mut().zip(samples) {
+            path.record(sample, is_full);
+        }
+        // A delay that outlasts the images is distance.
+        let has_images = self.paths.values().any(PathHistory::has_images);
+        if !has_images {
+            self.paths.values_mut().for_each(PathHistory::rebase);
+        }
+        self.count_outages(now);
+        let verdict = self.judge(now);
+        let is_distance = !has_images && verdict.delay >= SLOW_LAG;
+        self.remember_queue(now, verdict, ring.member(me).is_some_and(|member| member.slow) && !is_distance)
+    }
+
+    /// Follows the paths that are in use, to nodes that are up.
+    fn choose_paths(&mut self, traffic: &CoreTraffic, ring: &Ring, me: NodeId) {
+        for node in traffic.tcp.keys().chain(&traffic.active).chain(&traffic.queued) {
+            if self.paths.len() < PATHS_MAX {
+                self.paths.entry(*node).or_default();
+            }
+        }
+        let is_up = |node: NodeId| ring.member(node).is_some_and(|member| member.up);
+        self.paths.retain(|node, path| *node != me && is_up(*node) && !path.is_unused());
+    }
+
+    /// Whether this node's port carries about as much as ever, and not far less than those of the others have.
+    fn is_busy(&self) -> bool {
+        let is_outdone = self.of_most(|path| Some(self.port.is_far_below(path.peer().peaks))) == Some(true);
+        self.port.is_near_peak() && !is_outdone
+    }
+
+    /// One outage is no reason to expect another. Each return gives a node inboxes and images, and each loss then
+    /// delays them.
+    fn count_outages(&mut self, now: Timestamp) {
+        let is_out = self.of_most(|path| Some(path.is_out())) == Some(true);
+        let was_out = std::mem::replace(&mut self.is_out, is_out);
+        if is_out
+            && !was_out
+            && let Some(before) = self.last_outage_at.replace(now)
+            && now - before <= OUTAGES_APART_MAX
+        {
+            self.flapping_until = self.flapping_until.max(now + FLAPPING_TIME_MIN.max(2 * (now - before)));
+        }
+    }
+
+    fn judge(&mut self, now: Timestamp) -> PathVerdict {
+        self.delay = self.of_most(PathHistory::delay).unwrap_or(self.delay);
+        // Loss that may be chance marks nobody, but it still shows that another node's is not unusual.
+        let loss_of = |path: &PathHistory| {
+            let loss = path.loss();
+            Some(if loss.is_lasting { loss.per_mille } else { loss.per_mille.min(SLOW_LOSS_PER_MILLE as u16 - 1) })
+        };
+        PathVerdict {
+            delay: self.delay,
+            added_delay: self.of_most(PathHistory::added_delay).unwrap_or_default(),
+            jitter: self.of_most(PathHistory::jitter).unwrap_or_default(),
+            loss_per_mille: self.of_most(loss_of).filter(|_| !Mutant::LossUnjudged.is_planted()).unwrap_or(0),
+            is_starved: self.of_most(PathHistory::is_starved) == Some(true) && !Mutant::PortUnjudged.is_planted(),
+            is_flapping: now < self.flapping_until && !Mutant::FlapsUnjudged.is_planted(),
+        }
+    }
+
+    /// Adds the last queue to the verdict, if that `may_explain_mark`.
+    fn remember_queue(&mut self, now: Timestamp, verdict: PathVerdict, may_explain_mark: bool) -> PathVerdict {
+        self.last_queue = self.last_queue.filter(|(_, seen_at)| may_explain_mark && now < *seen_at + QUEUE_MEMORY);
+        let last = self.last_queue.map(|(last, _)| last).unwrap_or_default();
+        let joined = PathVerdict {
+            is_starved: verdict.is_starved || last.is_starved,
+            added_delay: verdict.added_delay.max(last.added_delay),
+            ..verdict
+        };
+        if verdict.is_starved || verdict.added_delay >= SLOW_LAG {
+            self.last_queue = Some((joined, now));
+        }
+        joined
+    }
+
+    /// The highest value that more than half of the paths with one reach. One path cannot tell which end is at fault.
+    fn of_most<T: Ord + Copy>(&self, measure: impl Fn(&PathHistory) -> Option<T>) -> Option<T> {
+        let mut values = Vec::from_iter(self.paths.values().filter_map(measure));
+        values.sort_unstable();
+        if values.len() < 2 { None } else { Some(values[(values.len() - 1) / 2]) }
+    }
+}
+
+#[cfg(test)]
+#[path = "path_quality_test.rs"]
+mod tests;

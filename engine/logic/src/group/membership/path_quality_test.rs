@@ -1,0 +1,165 @@
+use proto::ids::RingEpoch;
+use proto::ring::Member;
+
+use super::super::port::PeakRates;
+use super::*;
+use crate::io::limits::{FAR_DELAY, REPORT_INTERVAL};
+use crate::io::traffic::{NetworkBytes, TcpSample};
+
+/// What a path shows in each sample.
+#[derive(Clone, Copy, Default)]
+struct Path {
+    round_trip_ms: u64,
+    /// Added to every second ping.
+    late_ms: u64,
+    lost_of_50: u64,
+    /// The peer reports the loss.
+    is_incoming: bool,
+    has_images: bool,
+    is_queued: bool,
+    is_cut: bool,
+    is_peer_full: bool,
+    peer_peak_kb: u64,
+}
+
+const GOOD: Path = Path {
+    round_trip_ms: 1,
+    late_ms: 0,
+    lost_of_50: 0,
+    is_incoming: false,
+    has_images: true,
+    is_queued: false,
+    is_cut: false,
+    is_peer_full: false,
+    peer_peak_kb: 0,
+};
+const QUEUED: Path = Path { is_queued: true, ..GOOD };
+const LOSSY: Path = Path { lost_of_50: 3, ..GOOD };
+const FAR: Path = Path { round_trip_ms: 80, ..GOOD };
+const CUT: Path = Path { is_cut: true, ..GOOD };
+
+/// Seconds, the kB a second that arrive from clients and from nodes, and the paths.
+type Phase<'a> = (u64, (u64, u64), &'a [Path]);
+
+const USUAL: Phase = (5, (800, 800), &[GOOD; 2]);
+
+/// Everything that was found at any time.
+fn findings(phases: &[Phase]) -> String {
+    let count = phases.iter().map(|phase| phase.2.len()).max().unwrap() as u64;
+    let ring = Ring::new(RingEpoch(1), (1..=count + 1).map(NodeId).map(Member::new).collect());
+    let mut quality = PathQuality::default();
+    let mut incoming = vec![PacketCounts::default(); count as usize];
+    let mut now = Timestamp::ZERO;
+    let mut found = std::collections::BTreeSet::new();
+    for &(seconds, (clients, nodes), paths) in phases {
+        for step in 0..2 * seconds {
+            let bytes = NetworkBytes { received: 500 * (clients + nodes), from_nodes: 500 * nodes, sent: 0 };
+            let mut traffic = CoreTraffic { bytes, ..CoreTraffic::default() };
+            let mut pings = Vec::new();
+            for ((node, path), incoming) in (2..).map(NodeId).zip(paths).zip(&mut incoming) {
+                let counts = |is_hit: bool| PacketCounts { sent: 50, lost: path.lost_of_50 * u64::from(is_hit) };
+                let round_trip = Duration::from_millis(path.round_trip_ms);
+                let packets = counts(!path.is_incoming);
+                traffic.add_tcp(
+                    node,
+                    TcpSample { packets, round_trip, is_acknowledged: !path.is_cut, is_silent: path.is_cut },
+                );
+                traffic.active.extend(path.has_images.then_some(node));
+                traffic.queued.extend(path.is_queued.then_some(node));
+                pings.push((node, round_trip + Duration::from_millis(step % 2 * path.late_ms)));
+                *incoming += counts(path.is_incoming);
+                let peaks = PeakRates { all: 1000 * path.peer_peak_kb, from_nodes: 500 * path.peer_peak_kb };
+                quality.on_pong(node, PeerReport { peaks, is_port_full: path.is_peer_full, packets: *incoming });
+            }
+            quality.add(traffic);
+            now += REPORT_INTERVAL;
+            let verdict = quality.sample(now, &ring, NodeId(1), &pings);
+            let evidence = verdict.evidence();
+            let all = [
+                ("delayed", evidence.added_delay_us > 0),
+                ("far", verdict.delay >= FAR_DELAY),
+                ("flapping", verdict.is_flapping),
+                ("jitter", evidence.jitter_us > 0),
+                ("loss", evidence.loss_per_mille > 0),
+                ("starved", verdict.is_starved),
+            ];
+            found.extend(all.into_iter().filter(|(_, is_found)| *is_found).map(|(name, _)| name));
+        }
+    }
+    Vec::from_iter(found).join(", ")
+}
+
+#[test]
+fn loss_counts_on_most_paths_in_either_direction() {
+    let after_usual = |seconds, paths: &[Path]| findings(&[USUAL, (seconds, (800, 800), paths), USUAL]);
+    assert_eq!(after_usual(6, &[LOSSY, LOSSY]), "loss");
+    assert_eq!(after_usual(6, &[LOSSY, Path { is_incoming: true, ..LOSSY }]), "loss");
+    assert_eq!(after_usual(6, &[LOSSY, LOSSY, LOSSY, GOOD]), "loss");
+    assert_eq!(after_usual(30, &[LOSSY, GOOD]), "", "another node loses them");
+    assert_eq!(after_usual(30, &[LOSSY, LOSSY, GOOD, GOOD]), "", "two others of five do");
+    assert_eq!(after_usual(2, &[Path { lost_of_50: 40, ..GOOD }; 2]), "", "one burst");
+    assert_eq!(findings(&[(30, (0, 1), &[LOSSY])]), "", "either end may be at fault");
+}
+
+#[test]
+fn full_port_at_either_end_explains_delay_and_loss() {
+    let overflowing = Path { is_queued: true, lost_of_50: 5, late_ms: 60, ..FAR };
+    assert_eq!(findings(&[USUAL, (60, (800, 800), &[overflowing; 2]), (9, (0, 1), &[GOOD; 2])]), "");
+    let at_peer = Path { is_peer_full: true, is_queued: false, ..overflowing };
+    assert_eq!(findings(&[USUAL, (60, (0, 1), &[at_peer; 2])]), "");
+    assert_eq!(findings(&[USUAL, (60, (90_000, 9000), &[LOSSY; 2])]), "", "a fast port has a short queue");
+    assert_eq!(
+        findings(&[USUAL, (9, (400, 400), &[overflowing; 2])]),
+        "delayed, far, jitter, loss",
+        "it has carried more"
+    );
+}
+
+#[test]
+fn delay_is_distance_unless_images_may_cause_it() {
+    assert_eq!(findings(&[USUAL, (9, (400, 400), &[FAR; 2])]), "delayed, far");
+    let idle = Path { has_images: false, ..FAR };
+    let idle_near = Path { has_images: false, ..GOOD };
+    assert_eq!(findings(&[(9, (0, 1), &[idle_near; 2]), (9, (0, 1), &[idle; 2]), (9, (9, 9), &[FAR; 2])]), "far");
+    assert_eq!(findings(&[(9, (800, 800), &[FAR; 2])]), "far", "it always was");
+    assert_eq!(findings(&[USUAL, (9, (400, 400), &[FAR, GOOD])]), "");
+    assert_eq!(findings(&[USUAL, (9, (400, 400), &[Path { late_ms: 500, ..GOOD }; 2])]), "", "a process is busy");
+}
+
+#[test]
+fn images_are_starved_if_they_queue_with_most_peers_far_below_the_peak() {
+    let idle = Path { has_images: false, ..GOOD };
+    assert_eq!(findings(&[USUAL, (4, (100, 150), &[QUEUED; 2])]), "starved");
+    assert_eq!(findings(&[USUAL, (4, (100, 150), &[QUEUED, QUEUED, idle, idle])]), "starved");
+    assert_eq!(findings(&[USUAL, (9, (800, 700), &[QUEUED; 2])]), "", "it is busy");
+    assert_eq!(findings(&[USUAL, (9, (100, 150), &[QUEUED, GOOD])]), "", "another node is slow");
+    assert_eq!(findings(&[USUAL, (9, (100, 150), &[QUEUED, QUEUED, GOOD, GOOD, GOOD])]), "", "two others are");
+    assert_eq!(findings(&[USUAL, (1, (800, 800), &[QUEUED; 2]), (9, (0, 0), &[idle; 2])]), "", "a burst has ended");
+    let phases = [(1, (0, 1), &[idle; 2][..]), (2, (90_000, 200), &[QUEUED; 2]), (9, (100, 200), &[QUEUED; 2])];
+    assert_eq!(findings(&phases), "", "only its clients are fast");
+    assert_eq!(findings(&[(5, (800, 800), &[FAR; 2]), (9, (100, 150), &[Path { is_queued: true, ..FAR }; 2])]), "far");
+}
+
+#[test]
+fn port_without_a_peak_is_compared_with_most_of_its_peers() {
+    let beside = |peaks: [u64; 2]| {
+        let paths = peaks.map(|peer_peak_kb| Path { peer_peak_kb, ..QUEUED });
+        findings(&[(1, (0, 1), &[GOOD; 2]), (9, (100, 150), &paths)])
+    };
+    assert_eq!(beside([1600, 1600]), "starved");
+    assert_eq!(beside([300, 300]), "", "all ports are thin");
+    assert_eq!(beside([1600, 300]), "", "one is faster");
+    assert_eq!(beside([0, 0]), "", "they are older");
+}
+
+#[test]
+fn only_two_outages_within_a_minute_count() {
+    let out = (4, (0, 0), &[Path { lost_of_50: 50, ..CUT }; 2][..]);
+    let well = |seconds| (seconds, (0, 1), &[GOOD; 2][..]);
+    assert_eq!(findings(&[USUAL, out, well(6), out]), "flapping");
+    assert_eq!(findings(&[USUAL, out, well(70), out]), "");
+    assert_eq!(findings(&[USUAL, out, out, out, well(30)]), "", "one long outage");
+    let of_first = (4, (0, 1), &[CUT, GOOD][..]);
+    let of_second = (4, (0, 1), &[GOOD, CUT][..]);
+    assert_eq!(findings(&[USUAL, of_first, of_second, of_first, of_second]), "", "the others fail in turn");
+}

@@ -1,0 +1,131 @@
+//! One node's network has a lasting fault that nobody has named: cameras must keep sending about as well as with that
+//! node dead.
+
+use std::time::Duration;
+
+use heliograph::health::{Health, HealthIssue, SlowCause};
+use proto::ids::NodeId;
+use proto::time::Timestamp;
+
+use crate::environment::impairments::{Direction, Impairment};
+use crate::faults::Fault;
+use crate::random::Random;
+use crate::scenario::{Run, RunSummary};
+use crate::schedules::half_broken::Frames;
+
+/// Small frames at a high rate, so that a few round trips decide whether a camera keeps up.
+const FRAMES: Frames = Frames { interval: Duration::from_millis(200), bytes: 40_000 };
+/// The time that the cluster gets to react.
+const REACTION_TIME: Duration = Duration::from_secs(20);
+/// Of the frames beside a dead node. A port that still carries three quarters of its peak counts as busy, not as bad.
+const PERCENT_MIN: u64 = 70;
+
+/// A lasting fault of one node's network.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BadPath {
+    /// Its loss, delay and jitter.
+    pub impairment: Impairment,
+    /// The rate of its port.
+    pub bytes_per_second: Option<u64>,
+    /// Whether it hits the leader, or a follower.
+    pub is_at_leader: bool,
+}
+
+impl BadPath {
+    /// One or two of loss, delay, jitter and a low rate, from harmless to severe.
+    pub fn draw(seed: u64) -> BadPath {
+        let mut random = Random::new(seed);
+        let mut fault = BadPath { is_at_leader: random.chance(50), ..BadPath::default() };
+        fault.impairment.direction = *random.pick(&[Direction::In, Direction::Out, Direction::Both]);
+        for _ in 0..random.within(1, 3) {
+            match random.within(0, 4) {
+                0 => fault.impairment.loss_per_mille = random.within(5, 250),
+                1 => fault.impairment.delay = random.duration(Duration::from_millis(2), Duration::from_millis(200)),
+                2 => fault.impairment.jitter = random.duration(Duration::from_millis(5), Duration::from_millis(300)),
+                _ => fault.bytes_per_second = Some(random.within(50_000, 1_000_000)),
+            }
+        }
+        fault
+    }
+}
+
+impl Run {
+    /// Compares the cameras' frames with those beside the victim's death.
+    pub fn node_has_bad_paths(&mut self, fault: BadPath) -> RunSummary {
+        let victim = self.begin_bad_paths(fault);
+        let during = self.count_frames();
+        let state = self.world.checks.ring().member(victim).map(|member| (member.slow, member.far));
+        self.world.crash(victim, Fault::Kill);
+        self.restarts.insert(victim, Timestamp::MAX);
+        self.film(FRAMES, Duration::from_secs(3));
+        let beside_dead = self.count_frames();
+        eprintln!("RESULT {}% n{} {state:?} {fault:?}", 100 * during / beside_dead, self.world.nodes().len());
+        assert!(
+            beside_dead > 0 && 100 * during >= PERCENT_MIN * beside_dead,
+            "{during} frames, and {beside_dead} beside a dead {victim}; slow and far: {state:?}; {fault:?}"
+        );
+        self.settle()
+    }
+
+    /// The leader loses 7 % of its packets. The status gives that evidence, and the mark ends with the fault.
+    pub fn lossy_leader_is_avoided(&mut self) {
+        let impairment = Impairment { loss_per_mille: 70, ..Impairment::default() };
+        let victim = self.begin_bad_paths(BadPath { impairment, bytes_per_second: None, is_at_leader: true });
+        let issues = Health::from_reports(&self.collect_statuses()).troubles;
+        let is_named = |issue: &HealthIssue| matches!(issue, HealthIssue::Slow { node, cause: SlowCause::Loss { per_mille: 20..=140 }, .. } if *node == victim);
+        assert!(issues.iter().any(is_named), "{issues:?}");
+        assert_ne!(self.world.leader(), Some(victim));
+        self.world.heal_network();
+        self.film(FRAMES, Duration::from_secs(35));
+        assert_eq!((self.world.slow_nodes(), self.world.checks.marked_slow), (Vec::new(), 1));
+        self.settle();
+    }
+
+    /// The leader is far from the others. It leads and stores no more, but is no trouble.
+    pub fn far_leader_is_used_last(&mut self) {
+        let leader = self.set_up_cameras(1);
+        self.world.impair(leader, Impairment { delay: Duration::from_millis(40), ..Impairment::default() });
+        self.pass(REACTION_TIME);
+        assert_eq!(Vec::from_iter(self.world.checks.ring().avoided()), [leader]);
+        assert_ne!(self.world.leader(), Some(leader));
+        assert!(self.names.iter().all(|name| self.home_of(name) != leader));
+        self.film(FRAMES, Duration::from_secs(5));
+        assert_eq!(Health::from_reports(&self.collect_statuses()).troubles, []);
+        self.world.heal_network();
+        self.pass(REACTION_TIME);
+        assert_eq!((self.world.checks.marked_far, self.world.checks.marked_slow), (1, 0));
+        assert_eq!(self.world.checks.ring().avoided().count(), 0);
+        self.settle();
+    }
+
+    /// A node is cut off once, under load.
+    pub fn one_outage_marks_nobody(&mut self) {
+        let leader = self.set_up_cameras(1);
+        self.world.isolate(leader, true);
+        self.film(FRAMES, Duration::from_secs(5));
+        self.world.isolate(leader, false);
+        self.film(FRAMES, REACTION_TIME);
+        assert_eq!((self.world.checks.marked_far, self.world.checks.marked_slow), (0, 0));
+        self.settle();
+    }
+
+    /// Returns the victim, once the cluster has had time to react.
+    fn begin_bad_paths(&mut self, fault: BadPath) -> NodeId {
+        let leader = self.set_up_cameras(1);
+        let victim = self.world.nodes().into_iter().find(|node| (*node == leader) == fault.is_at_leader);
+        let victim = victim.expect("there are several nodes");
+        self.world.meter_ports();
+        self.film(FRAMES, Duration::from_secs(4));
+        self.world.impair(victim, fault.impairment);
+        if let Some(rate) = fault.bytes_per_second {
+            self.world.limit_port(victim, rate);
+        }
+        self.film(FRAMES, REACTION_TIME);
+        victim
+    }
+
+    /// The frames of ten seconds.
+    fn count_frames(&mut self) -> u64 {
+        self.film(FRAMES, Duration::from_secs(10)).iter().map(|take| take.frames).sum()
+    }
+}
