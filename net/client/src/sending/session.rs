@@ -707,6 +707,12 @@ impl SenderSession {
         let is_idle = self.flights.is_empty();
         let is_steady = now >= up.since.max(self.receiver_since) + MOVE_AFTER;
         match self.routing {
+            _ if self.connector.is_departure_due(now) => {
+                if !is_idle {
+                    return false;
+                }
+                self.connector.leave_slow_node(now, actions);
+            }
             Routing::Home if next.is_worth_moving && (is_idle || is_steady) => {
                 let receiver = inbox_for(&next.job.receivers[0], &self.sender);
                 if !self.connector.look_up_home(&receiver, actions) {

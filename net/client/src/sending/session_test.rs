@@ -1040,3 +1040,37 @@ fn replies_on_an_older_connection_are_ignored() {
     compare(&script.text, "");
     assert_eq!(script.session.unfinished(), 1);
 }
+
+#[test]
+fn sender_that_had_to_stay_at_a_slow_node_tries_again_once_nothing_is_in_flight() {
+    check(
+        SenderScript::new(options(&["a", "b"], Routing::Fixed)),
+        "0 start
+         0 up 1 slow 1
+         1 fail
+         2 up 1 slow 1
+         3 opened
+         2900 pong
+         2900 submit 1 5 gallery
+         3100 submit 2 5 gallery
+         3200 accepted 1
+         3201 up 2 slow 1
+         3202 fit",
+        "connect a for any
+         close
+         connect b for any
+         connect a for any
+         open session q1 of sender
+         ! session s7
+         ! 1 is s7.1
+         begin s7.1 low 1 to gallery
+         chunk s7.1 @0 +5
+         ! 1 accepted at 99
+         close
+         connect b for any
+         status q0
+         ! 2 is s7.2
+         begin s7.2 low 2 to gallery
+         chunk s7.2 @0 +5",
+    );
+}
