@@ -262,6 +262,7 @@ fn member(node: u64) -> Member {
         cores: node as u16 * 2,
         up: node != 2,
         slow: false,
+        far: false,
         voter: node != 3,
         weight: node as u8,
         zone: ["", "cellar", "roof"][node as usize - 1].to_owned(),
