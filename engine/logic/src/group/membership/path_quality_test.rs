@@ -41,10 +41,10 @@ const CUT: Path = Path { is_cut: true, ..GOOD };
 /// Seconds, the kB a second that arrive from clients and from nodes, and the paths.
 type Phase<'a> = (u64, (u64, u64), &'a [Path]);
 
-const USUAL: Phase = (5, (800, 800), &[GOOD; 2]);
+const USUAL: Phase<'_> = (5, (800, 800), &[GOOD; 2]);
 
 /// Everything that was found at any time.
-fn findings(phases: &[Phase]) -> String {
+fn findings(phases: &[Phase<'_>]) -> String {
     let count = phases.iter().map(|phase| phase.2.len()).max().unwrap() as u64;
     let ring = Ring::new(RingEpoch(1), (1..=count + 1).map(NodeId).map(Member::new).collect());
     let mut quality = PathQuality::default();
