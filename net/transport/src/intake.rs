@@ -10,7 +10,6 @@
 //!
 //! Without a limit, a read only adds to a counter of its core. Connections that have sent no body are never limited.
 
-mod fair_queue;
 mod rate_control;
 
 use std::cell::{Cell, RefCell};
@@ -22,8 +21,8 @@ use std::time::{Duration, Instant};
 
 use proto::ids::CoreId;
 
-use self::fair_queue::FairQueue;
 use self::rate_control::{IntakeSample, RateControl};
+use crate::fair_queue::FairQueue;
 use crate::limits::{
     INTAKE_BURST, INTAKE_COUNT_INTERVAL, INTAKE_REQUEST_BYTES_MAX, INTAKE_SAMPLE_INTERVAL, INTAKE_SENDER_BYTES,
     INTAKE_SENDERS_MIN, TLS_RECORD_BYTES,
@@ -59,7 +58,7 @@ impl NodeIntake {
         let now = Instant::now();
         NodeIntake(Arc::new(Mutex::new(NodeState {
             control: RateControl::default(),
-            queue: FairQueue::new(),
+            queue: FairQueue::default(),
             served_at: now,
             sampled_at: now,
             from_clients: 0,

@@ -149,7 +149,9 @@ impl SendQueueLimits {
     pub const CLIENT: SendQueueLimits = SendQueueLimits { bytes: 16 << 20, frames: 8 << 10 };
     /// The queue to a peer, without bodies: enough for several of the largest Raft messages.
     pub const CONTROL: SendQueueLimits = SendQueueLimits { bytes: 16 << 20, frames: 32 << 10 };
-    /// The queue to a peer, with bodies: twice what its credit permits.
+    /// The queue to a holder. It is first in, first out, so it is short: a backlog waits before it, where senders take turns.
+    pub const STORE: SendQueueLimits = SendQueueLimits { bytes: 1 << 20, frames: 4 << 10 };
+    /// Any other queue to a peer, with bodies: twice what its credit permits.
     pub const CHUNKS: SendQueueLimits = SendQueueLimits { bytes: 32 << 20, frames: 4 << 10 };
 }
 

@@ -413,7 +413,8 @@ impl Peers {
         }
         let limits = match lane {
             Lane::Control => SendQueueLimits::CONTROL,
-            Lane::Store | Lane::Fetch => SendQueueLimits::CHUNKS,
+            Lane::Store => SendQueueLimits::STORE,
+            Lane::Fetch => SendQueueLimits::CHUNKS,
         };
         let peer = Rc::new(OutgoingPeer {
             to,

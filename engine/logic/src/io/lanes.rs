@@ -2,8 +2,8 @@
 //! avoids.
 //!
 //! An answer that is late because bytes queue before it is not lost. A lane moves while its reader sends keep-alives.
-//! If a holder's drive is the limit, there are none. But a lane keeps its order, so it also moves while the holder
-//! stores images that are older than the query.
+//! If a holder's drive is the limit, there are none. But a query waits behind older images, so a lane also moves while
+//! the holder stores those.
 
 use std::time::Duration;
 

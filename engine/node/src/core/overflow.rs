@@ -1,20 +1,25 @@
 //! Overflow queues for peer messages whose connection's send queue is full.
 //!
-//! A connection accepts a limited number of bytes. Further messages wait here, in order, until the connection is
-//! writable again. Their bytes are in memory anyway: the buffers keep the credit of their senders, so a slow node slows
+//! A connection accepts a limited number of bytes. Further messages wait here until the connection is writable
+//! again. Those of one sender keep their order, and senders get equal bytes, so a frame passes a backlog of large images.
+//!
+//! Their bytes are in memory anyway: the buffers keep the credit of their senders, so a slow node slows
 //! down its senders and loses nothing. Messages for a node that cannot be reached are dropped.
 
 use std::cell::RefCell;
 use std::collections::{HashMap, VecDeque};
 
-use transport::{Notify, OutBody};
+use transport::{FairQueue, Notify, OutBody};
 
 use proto::discards::DiscardReason;
-use proto::ids::{CoreAddress, NodeId};
+use proto::ids::{CoreAddress, NodeId, SessionId};
 use proto::peer::{Lane, PeerMessage};
 
 use crate::core::discards::DiscardCounter;
 use crate::limits::{OVERFLOW_BYTES_MAX, OVERFLOW_MESSAGES_MAX};
+
+/// What a message counts beside its body.
+const MESSAGE_BYTES: u64 = 128;
 
 /// Identifies a connection.
 pub(crate) type ConnectionKey = (CoreAddress, Lane);
@@ -29,6 +34,17 @@ impl OverflowMessage {
     fn bytes(&self) -> u64 {
         self.body.as_ref().map_or(0, |body| u64::from(body.length()))
     }
+
+    /// The sender whose image it stores. All other messages share one place.
+    fn session(&self) -> SessionId {
+        if let PeerMessage::Store { image, .. } | PeerMessage::StoreQuery { image, .. } = &self.message {
+            image.session
+        } else if let PeerMessage::StoreBundle(bundle) = &self.message {
+            bundle.objects[0].image.session
+        } else {
+            SessionId::default()
+        }
+    }
 }
 
 /// The waiting messages for all connections of one core.
@@ -42,8 +58,60 @@ pub(crate) struct OverflowQueues {
 
 #[derive(Default)]
 struct OverflowQueue {
-    messages: VecDeque<OverflowMessage>,
+    /// The message that the connection has refused. It goes first.
+    refused: Option<OverflowMessage>,
+    senders: HashMap<SessionId, SenderQueue>, // none of them empty
+    /// The first message of each sender.
+    turns: FairQueue<SessionId>,
+    messages: usize,
     bytes: u64,
+}
+
+#[derive(Default)]
+struct SenderQueue {
+    messages: VecDeque<OverflowMessage>,
+    /// The finish tag of its first message.
+    tag: u64,
+}
+
+impl OverflowQueue {
+    fn push(&mut self, queued: OverflowMessage) {
+        self.count(&queued);
+        let session = queued.session();
+        let sender = self.senders.entry(session).or_default();
+        if sender.messages.is_empty() {
+            sender.tag = self.turns.push(session, 0, MESSAGE_BYTES + queued.bytes());
+        }
+        sender.messages.push_back(queued);
+    }
+
+    fn put_back(&mut self, refused: OverflowMessage) {
+        self.count(&refused);
+        self.refused = Some(refused);
+    }
+
+    fn pop(&mut self) -> Option<OverflowMessage> {
+        let queued = self.refused.take().or_else(|| self.take_turn())?;
+        self.messages -= 1;
+        self.bytes -= queued.bytes();
+        Some(queued)
+    }
+
+    fn take_turn(&mut self) -> Option<OverflowMessage> {
+        let session = self.turns.pop()?;
+        let sender = self.senders.get_mut(&session).expect("it has a turn");
+        let queued = sender.messages.pop_front();
+        match sender.messages.front() {
+            Some(next) => sender.tag = self.turns.push(session, sender.tag, MESSAGE_BYTES + next.bytes()),
+            None => _ = self.senders.remove(&session),
+        }
+        queued
+    }
+
+    fn count(&mut self, queued: &OverflowMessage) {
+        self.messages += 1;
+        self.bytes += queued.bytes();
+    }
 }
 
 impl OverflowQueues {
@@ -60,11 +128,10 @@ impl OverflowQueues {
     pub(crate) fn push(&self, connection: ConnectionKey, queued: OverflowMessage) {
         let mut queues = self.queues.borrow_mut();
         let queue = queues.entry(connection).or_default();
-        if queue.messages.len() >= OVERFLOW_MESSAGES_MAX || queue.bytes >= OVERFLOW_BYTES_MAX {
+        if queue.messages >= OVERFLOW_MESSAGES_MAX || queue.bytes >= OVERFLOW_BYTES_MAX {
             return self.discarded.count(DiscardReason::QueueFull);
         }
-        queue.bytes += queued.bytes();
-        queue.messages.push_back(queued);
+        queue.push(queued);
     }
 
     /// Notes that the connection is writable again.
@@ -78,7 +145,7 @@ impl OverflowQueues {
         self.changed.until(|| self.writable.borrow_mut().pop_front()).await
     }
 
-    /// Passes the messages that wait for a connection to `send`, in order, until `send` returns one.
+    /// Passes the messages that wait for a connection to `send`, in turn, until `send` returns one.
     pub(crate) fn release(
         &self,
         connection: ConnectionKey,
@@ -86,11 +153,7 @@ impl OverflowQueues {
     ) {
         while let Some(queued) = self.pop(connection) {
             if let Some(refused) = send(queued) {
-                let mut queues = self.queues.borrow_mut();
-                let queue = queues.entry(connection).or_default();
-                queue.bytes += refused.bytes();
-                queue.messages.push_front(refused);
-                return;
+                return self.queues.borrow_mut().entry(connection).or_default().put_back(refused);
             }
         }
     }
@@ -98,9 +161,8 @@ impl OverflowQueues {
     fn pop(&self, connection: ConnectionKey) -> Option<OverflowMessage> {
         let mut queues = self.queues.borrow_mut();
         let queue = queues.get_mut(&connection)?;
-        let queued = queue.messages.pop_front().expect("a queue is never empty");
-        queue.bytes -= queued.bytes();
-        if queue.messages.is_empty() {
+        let queued = queue.pop().expect("a queue is never empty");
+        if queue.messages == 0 {
             assert_eq!(queue.bytes, 0, "an empty queue has no bytes");
             queues.remove(&connection);
         }
@@ -125,15 +187,19 @@ impl OverflowQueues {
 
     fn discard(&self, queues: impl IntoIterator<Item = OverflowQueue>) {
         for queue in queues {
-            self.discarded.count_many(DiscardReason::Unreachable, queue.messages.len());
+            self.discarded.count_many(DiscardReason::Unreachable, queue.messages);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::rc::Rc;
+
+    use transport::OutBody;
+
     use proto::discards::DiscardReason;
-    use proto::ids::{CoreAddress, CoreId, Fingerprint, ImageId, NodeId, Sequence};
+    use proto::ids::{CoreAddress, CoreId, Fingerprint, ImageId, NodeId, Sequence, SessionId};
     use proto::peer::{Lane, PeerMessage};
 
     use super::{OverflowMessage, OverflowQueues};
@@ -175,6 +241,25 @@ mod tests {
         });
         assert_eq!(sent, [1, 2, 3, 4, 5]);
         assert!(!waiting.is_waiting(connection(2)));
+    }
+
+    #[test]
+    fn senders_get_equal_bytes_and_each_keeps_its_order() {
+        let waiting = OverflowQueues::default();
+        for (session, bytes, count) in [(1, 100_000, 3), (2, 100_000, 3), (3, 30_000, 5)] {
+            for sequence in 1..=count {
+                let image = ImageId { session: SessionId(session), sequence: Sequence(10 * session + sequence) };
+                let message = PeerMessage::StoreQuery { image, fingerprint: Fingerprint::default() };
+                let body = OutBody::new(Rc::new(vec![0; bytes as usize]), 0, bytes);
+                waiting.push(connection(2), OverflowMessage { message, body: Some(body) });
+            }
+        }
+        let mut sent = Vec::new();
+        waiting.release(connection(2), |queued| {
+            sent.push(number(&queued));
+            None
+        });
+        assert_eq!(sent, [31, 32, 33, 11, 21, 34, 35, 12, 22, 13, 23]);
     }
 
     #[test]

@@ -143,12 +143,12 @@ fn sender_waits_for_credit_and_then_goes_on() {
         let bytes = payload(CHUNK_BYTES_MAX, 5);
         for position in 0..CHUNKS {
             let body = Some(body(&bytes).await);
-            peers.send(there(), Lane::Store, &chunk(position as u64, &bytes), body).unwrap();
+            peers.send(there(), Lane::Fetch, &chunk(position as u64, &bytes), body).unwrap();
         }
         until(|| taker.count() == WINDOW).await;
         pause().await;
         assert_eq!(taker.count(), WINDOW, "all bodies are held, so no more than the window may arrive");
-        assert!(peers.queued_bytes(there(), Lane::Store) > (CHUNKS - WINDOW - 1) as u64 * CHUNK);
+        assert!(peers.queued_bytes(there(), Lane::Fetch) > (CHUNKS - WINDOW - 1) as u64 * CHUNK);
         // A clone of the guard that outlives the buffer still counts.
         let (guard, dropped) = {
             let first = &mut taker.taken.borrow_mut()[0];
@@ -211,21 +211,21 @@ fn full_queue_refuses_messages_and_reports_when_it_is_writable() {
         let bytes = payload(CHUNK_BYTES_MAX, 5);
         let shared = body(&bytes).await;
         let mut sent = 0;
-        while peers.send(there(), Lane::Store, &chunk(sent, &bytes), Some(shared.clone())).is_ok() {
+        while peers.send(there(), Lane::Fetch, &chunk(sent, &bytes), Some(shared.clone())).is_ok() {
             sent += 1;
         }
         assert!((32..=33).contains(&sent), "{sent}");
         assert_eq!(peers.stats().refused_full, 1);
-        assert_eq!(peers.send(there(), Lane::Store, &note(1), None), Err(SendQueueError::Full));
+        assert_eq!(peers.send(there(), Lane::Fetch, &note(1), None), Err(SendQueueError::Full));
         // Each lane has its own queue.
         assert_eq!(peers.send(there(), Lane::Control, &note(1), None), Ok(()));
-        let writable = PeerEvent::Writable { to: there(), lane: Lane::Store };
+        let writable = PeerEvent::Writable { to: there(), lane: Lane::Fetch };
         until(|| {
             taker.taken.borrow_mut().iter_mut().for_each(|message| drop(message.body.take()));
             events.borrow().contains(&writable)
         })
         .await;
-        assert!(peers.queued_bytes(there(), Lane::Store) < 16 * CHUNK);
+        assert!(peers.queued_bytes(there(), Lane::Fetch) < 16 * CHUNK);
         peers.stop().await;
         taker.stop().await;
     });

@@ -8,35 +8,44 @@ use std::collections::BTreeMap;
 
 /// Requests that wait for bytes. `K` names a sender, which has at most one.
 #[derive(Debug)]
-pub(super) struct FairQueue<K> {
+pub struct FairQueue<K> {
     /// The bytes that each sender would have got, had it always been waiting.
     virtual_bytes: u64,
     /// The bytes that each request still lacks, by its finish tag.
     requests: BTreeMap<(u64, K), u64>,
 }
 
-impl<K: Copy + Ord> FairQueue<K> {
-    pub(super) fn new() -> FairQueue<K> {
+impl<K> Default for FairQueue<K> {
+    fn default() -> FairQueue<K> {
         FairQueue { virtual_bytes: 0, requests: BTreeMap::new() }
     }
+}
 
-    pub(super) fn len(&self) -> usize {
+impl<K: Copy + Ord> FairQueue<K> {
+    pub(crate) fn len(&self) -> usize {
         self.requests.len()
     }
 
     /// Queues a request, and returns its finish tag. `last_tag` is that of the sender's previous request, or 0.
-    pub(super) fn push(&mut self, sender: K, last_tag: u64, bytes: u64) -> u64 {
+    pub fn push(&mut self, sender: K, last_tag: u64, bytes: u64) -> u64 {
         let tag = last_tag.max(self.virtual_bytes) + bytes;
         self.requests.insert((tag, sender), bytes);
         tag
     }
 
-    pub(super) fn cancel(&mut self, sender: K, tag: u64) {
+    pub(crate) fn cancel(&mut self, sender: K, tag: u64) {
         self.requests.remove(&(tag, sender));
     }
 
+    /// Serves the first request whole, and returns its sender. Requests must be for at least one byte.
+    pub fn pop(&mut self) -> Option<K> {
+        let (&(_, sender), &bytes) = self.requests.first_key_value()?;
+        self.serve(bytes, |_, _| {});
+        Some(sender)
+    }
+
     /// Hands out up to `budget` bytes. The last request may get only a part.
-    pub(super) fn serve(&mut self, mut budget: u64, mut grant: impl FnMut(K, u64)) {
+    pub(crate) fn serve(&mut self, mut budget: u64, mut grant: impl FnMut(K, u64)) {
         while budget > 0 {
             let waiting = self.requests.len() as u64;
             let Some(mut first) = self.requests.first_entry() else { return };
@@ -70,7 +79,7 @@ mod tests {
 
     impl Senders {
         fn new(frames: &[u64]) -> Senders {
-            let mut queue = FairQueue::new();
+            let mut queue = FairQueue::default();
             let tags = frames.iter().enumerate().map(|(sender, bytes)| queue.push(sender, 0, *bytes)).collect();
             Senders { queue, frames: frames.to_vec(), tags, got: vec![0; frames.len()] }
         }
