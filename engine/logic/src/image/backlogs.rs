@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use proto::ids::NodeId;
+use proto::ring::Member;
 use proto::time::Timestamp;
 
 use crate::io::events::Now;
@@ -44,8 +45,14 @@ impl HolderBacklogs {
         self.until.retain(|_, until| now.mono < *until);
     }
 
-    pub fn is_any_behind(&self) -> bool {
-        !self.until.is_empty()
+    /// Whether one of the first `copies` of `successors` is behind, and two later ones are not. With fewer, spreading
+    /// gains less than it costs in shorter batches.
+    pub fn can_relieve<'a>(&self, mut successors: impl Iterator<Item = &'a Member>, copies: u8) -> bool {
+        if self.until.is_empty() {
+            return false;
+        }
+        let behind = successors.by_ref().take(copies.into()).filter(|holder| self.is_behind(holder.node)).count();
+        behind > 0 && successors.filter(|spare| !self.is_behind(spare.node)).nth(1).is_some()
     }
 
     pub fn is_behind(&self, holder: NodeId) -> bool {

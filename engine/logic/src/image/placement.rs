@@ -6,7 +6,7 @@
 //! | an inbox | its home, to which the sender has moved | the next nodes on the inbox's ring |
 //! | a pool | the node at which it arrives | by the image's id |
 //! | either, if that node is filling or behind | by the image's id | the same |
-//! | an inbox, if one of those next nodes is behind | its home | by the image's id |
+//! | an inbox, if one of those next nodes is behind, and two others are not | its home | by the image's id |
 
 use std::borrow::Cow;
 
@@ -56,8 +56,7 @@ impl ImagePlacement {
             fill_level(&cx.view.capacities, home.node) > FillLevel::Low || backlogs.is_behind(home.node)
         };
         let is_spread = cx.view.ring.home(&queue).is_some_and(is_busy);
-        let spreads_copies = backlogs.is_any_behind()
-            && cx.view.ring.successors(&queue).take(cx.view.copies.into()).any(|next| backlogs.is_behind(next.node));
+        let spreads_copies = backlogs.can_relieve(cx.view.ring.successors(&queue), cx.view.copies);
         // If an upload of several chunks is resumed elsewhere, only a holder that its id leads to can tell where it
         // began.
         let is_found_again = begin.fingerprint.length <= CHUNK_BYTES_MAX as u64 || cx.view.copies > 1 && !begin.resumes;
