@@ -288,6 +288,11 @@ impl Peers {
         sent
     }
 
+    /// Whether `send` would answer `Full`. If so, `PeerEvent::Writable` follows.
+    pub fn is_full(&self, to: CoreAddress, lane: Lane) -> bool {
+        self.inner.connections.borrow().get(&(to, lane)).is_some_and(|peer| peer.send_queue.refuses())
+    }
+
     /// Bytes queued for a connection, bodies included.
     pub fn queued_bytes(&self, to: CoreAddress, lane: Lane) -> u64 {
         self.inner.connections.borrow().get(&(to, lane)).map_or(0, |peer| peer.send_queue.queued_bytes())

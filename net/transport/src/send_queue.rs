@@ -164,6 +164,14 @@ impl SendQueue {
         SendQueue { inner: Rc::new(inner) }
     }
 
+    /// Whether the queue is full. If so, that counts as a refusal, after which `on_writable` calls its hook.
+    pub(crate) fn refuses(&self) -> bool {
+        let inner = &*self.inner;
+        let is_full = inner.bytes.get() >= inner.limits.bytes || inner.frames.get() >= inner.limits.frames;
+        inner.refused.update(|refused| refused || is_full);
+        is_full
+    }
+
     /// Takes one frame: `encode` appends its header and meta, and must not use this send queue; `body` follows them.
     ///
     /// On return the frame is queued and will leave after all earlier ones. On an error nothing was taken.
@@ -172,8 +180,7 @@ impl SendQueue {
         if inner.state.get() != SendQueueState::Open {
             return Err(SendQueueError::Closed);
         }
-        if inner.bytes.get() >= inner.limits.bytes || inner.frames.get() >= inner.limits.frames {
-            inner.refused.set(true);
+        if self.refuses() {
             return Err(SendQueueError::Full);
         }
         let body_bytes = body.as_ref().map_or(0, |body| u64::from(body.length));

@@ -58,8 +58,6 @@ pub(crate) struct OverflowQueues {
 
 #[derive(Default)]
 struct OverflowQueue {
-    /// The message that the connection has refused. It goes first.
-    refused: Option<OverflowMessage>,
     senders: HashMap<SessionId, SenderQueue>, // none of them empty
     /// The first message of each sender.
     turns: FairQueue<SessionId>,
@@ -76,7 +74,8 @@ struct SenderQueue {
 
 impl OverflowQueue {
     fn push(&mut self, queued: OverflowMessage) {
-        self.count(&queued);
+        self.messages += 1;
+        self.bytes += queued.bytes();
         let session = queued.session();
         let sender = self.senders.entry(session).or_default();
         if sender.messages.is_empty() {
@@ -85,32 +84,17 @@ impl OverflowQueue {
         sender.messages.push_back(queued);
     }
 
-    fn put_back(&mut self, refused: OverflowMessage) {
-        self.count(&refused);
-        self.refused = Some(refused);
-    }
-
     fn pop(&mut self) -> Option<OverflowMessage> {
-        let queued = self.refused.take().or_else(|| self.take_turn())?;
-        self.messages -= 1;
-        self.bytes -= queued.bytes();
-        Some(queued)
-    }
-
-    fn take_turn(&mut self) -> Option<OverflowMessage> {
         let session = self.turns.pop()?;
         let sender = self.senders.get_mut(&session).expect("it has a turn");
-        let queued = sender.messages.pop_front();
+        let queued = sender.messages.pop_front().expect("no sender's queue is empty");
         match sender.messages.front() {
             Some(next) => sender.tag = self.turns.push(session, sender.tag, MESSAGE_BYTES + next.bytes()),
             None => _ = self.senders.remove(&session),
         }
-        queued
-    }
-
-    fn count(&mut self, queued: &OverflowMessage) {
-        self.messages += 1;
-        self.bytes += queued.bytes();
+        self.messages -= 1;
+        self.bytes -= queued.bytes();
+        Some(queued)
     }
 }
 
@@ -145,20 +129,8 @@ impl OverflowQueues {
         self.changed.until(|| self.writable.borrow_mut().pop_front()).await
     }
 
-    /// Passes the messages that wait for a connection to `send`, in turn, until `send` returns one.
-    pub(crate) fn release(
-        &self,
-        connection: ConnectionKey,
-        mut send: impl FnMut(OverflowMessage) -> Option<OverflowMessage>,
-    ) {
-        while let Some(queued) = self.pop(connection) {
-            if let Some(refused) = send(queued) {
-                return self.queues.borrow_mut().entry(connection).or_default().put_back(refused);
-            }
-        }
-    }
-
-    fn pop(&self, connection: ConnectionKey) -> Option<OverflowMessage> {
+    /// Takes the message whose turn it is.
+    pub(crate) fn pop(&self, connection: ConnectionKey) -> Option<OverflowMessage> {
         let mut queues = self.queues.borrow_mut();
         let queue = queues.get_mut(&connection)?;
         let queued = queue.pop().expect("a queue is never empty");
@@ -221,25 +193,19 @@ mod tests {
         }
     }
 
+    fn drain(waiting: &OverflowQueues) -> Vec<u64> {
+        std::iter::from_fn(|| waiting.pop(connection(2))).map(|queued| number(&queued)).collect()
+    }
+
     #[test]
-    fn messages_are_sent_in_order_and_a_refused_one_stays_first() {
+    fn messages_of_one_sender_leave_in_order() {
         let waiting = OverflowQueues::default();
         assert!(!waiting.is_waiting(connection(2)));
         (1..=5).for_each(|number| waiting.push(connection(2), numbered(number)));
-        let mut sent = Vec::new();
-        waiting.release(connection(2), |queued| {
-            if number(&queued) == 3 {
-                return Some(queued);
-            }
-            sent.push(number(&queued));
-            None
-        });
+        assert_eq!(waiting.pop(connection(2)).as_ref().map(number), Some(1));
+        waiting.push(connection(2), numbered(6));
         assert!(waiting.is_waiting(connection(2)));
-        waiting.release(connection(2), |queued| {
-            sent.push(number(&queued));
-            None
-        });
-        assert_eq!(sent, [1, 2, 3, 4, 5]);
+        assert_eq!(drain(&waiting), [2, 3, 4, 5, 6]);
         assert!(!waiting.is_waiting(connection(2)));
     }
 
@@ -254,12 +220,7 @@ mod tests {
                 waiting.push(connection(2), OverflowMessage { message, body: Some(body) });
             }
         }
-        let mut sent = Vec::new();
-        waiting.release(connection(2), |queued| {
-            sent.push(number(&queued));
-            None
-        });
-        assert_eq!(sent, [31, 32, 33, 11, 21, 34, 35, 12, 22, 13, 23]);
+        assert_eq!(drain(&waiting), [31, 32, 33, 11, 21, 34, 35, 12, 22, 13, 23]);
     }
 
     #[test]

@@ -60,27 +60,20 @@ fn exists(core: &Core, address: CoreAddress) -> bool {
     address.core == CoreId(0) || core.membership.may_have_core(address)
 }
 
+/// A message waits for space if it has bytes, or accompanies bytes.
 fn send_to_node(core: &Core, to: CoreAddress, lane: Lane, queued: OverflowMessage) {
-    let refused =
-        if core.overflow.is_waiting((to, lane)) { Some(queued) } else { send_on_connection(core, to, lane, queued) };
-    if let Some(queued) = refused {
+    if lane != Lane::Control && (core.overflow.is_waiting((to, lane)) || core.peers.is_full(to, lane)) {
         core.overflow.push((to, lane), queued);
+    } else {
+        send_on_connection(core, to, lane, queued);
     }
 }
 
-/// Passes a message to its connection. Returns it if it must wait for space: if it has bytes, or accompanies bytes.
-fn send_on_connection(core: &Core, to: CoreAddress, lane: Lane, queued: OverflowMessage) -> Option<OverflowMessage> {
-    match core.peers.send(to, lane, &queued.message, queued.body.clone()) {
-        Ok(()) => None,
-        Err(SendQueueError::Full) if lane != Lane::Control => Some(queued),
-        Err(error) => {
-            core.discarded.count(if error == SendQueueError::Full {
-                DiscardReason::QueueFull
-            } else {
-                DiscardReason::Unreachable
-            });
-            None
-        }
+fn send_on_connection(core: &Core, to: CoreAddress, lane: Lane, queued: OverflowMessage) {
+    match core.peers.send(to, lane, &queued.message, queued.body) {
+        Ok(()) => {}
+        Err(SendQueueError::Full) => core.discarded.count(DiscardReason::QueueFull),
+        Err(SendQueueError::Closed) => core.discarded.count(DiscardReason::Unreachable),
     }
 }
 
@@ -88,7 +81,11 @@ fn send_on_connection(core: &Core, to: CoreAddress, lane: Lane, queued: Overflow
 pub(crate) async fn drain_overflow(core: Rc<Core>) {
     loop {
         let (to, lane) = core.overflow.next_writable().await;
-        core.overflow.release((to, lane), |queued| send_on_connection(&core, to, lane, queued));
+        while !core.peers.is_full(to, lane)
+            && let Some(queued) = core.overflow.pop((to, lane))
+        {
+            send_on_connection(&core, to, lane, queued);
+        }
     }
 }
 
