@@ -58,7 +58,8 @@ impl Listeners {
     /// Binds both addresses of `config` exclusively: no other process can bind the same port. Port 0 chooses a free
     /// one. If a port is taken, tries again for a moment, since a process that was just killed may still hold it.
     pub fn bind(config: &NodeConfig) -> Result<Listeners, NodeError> {
-        Ok(Listeners { client: bind("clients", &config.client)?, peer: bind("peers", &config.peer)?, handover: None })
+        let client = bind("clients", &config.client)?.with_small_initial_windows();
+        Ok(Listeners { client, peer: bind("peers", &config.peer)?, handover: None })
     }
 
     /// The same ports, without the handover.

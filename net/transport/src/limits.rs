@@ -124,7 +124,9 @@ pub const INTAKE_BACKOFF_FIRST: Duration = Duration::from_secs(5);
 pub const INTAKE_BACKOFF_MAX: Duration = Duration::from_secs(640);
 /// A sender that waits for its turn gets a keepalive this often: before it would ping, and seldom enough for hundreds.
 pub const INTAKE_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// What the kernel takes in for a connection that is not read, by Linux's default.
+/// The receive buffer with which a client's connection begins. Its window is about TCP's initial one, of ten packets.
+pub const INITIAL_RECEIVE_BUFFER_BYTES: usize = 24 << 10;
+/// The most that the kernel takes in for a slow connection that is not read: Linux's default buffer.
 pub const SOCKET_BUFFER_BYTES: u64 = 128 << 10;
 /// The largest TLS record, with room for the overhead of the records before it.
 pub const TLS_RECORD_BYTES: u64 = 17 << 10;

@@ -32,10 +32,14 @@ use socket2::{Domain, Protocol, Socket, Type};
 use crate::connection::TcpConnection;
 use crate::connection_limit::{ConnectionLimit, ConnectionPermit};
 use crate::handshake::{self, TlsKeys};
-use crate::limits::{ACCEPT_BACKLOG, ACCEPT_PAUSE, HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT_UNDER_LOAD, WARN_INTERVAL};
+use crate::limits::{
+    ACCEPT_BACKLOG, ACCEPT_PAUSE, HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT_UNDER_LOAD, INITIAL_RECEIVE_BUFFER_BYTES,
+    WARN_INTERVAL,
+};
 use crate::reader::ReadError;
 use crate::socket_pairs::PairAcceptor;
 use crate::tasks::{TaskSet, with_timeout, yield_to_io};
+use crate::tcp_state::set_initial_receive_buffer;
 use crate::timers::sleep;
 
 /// Counts the connections that this process accepted. It orders connections: a later one has a larger number.
@@ -90,6 +94,17 @@ impl BoundPort {
         let listener = listen(address).map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         Ok(BoundPort { listener, address })
+    }
+
+    /// Lets connections begin with a small receive window. No limit on reading stops what a window permits, and with the
+    /// usual size, a hundred new senders would overflow a slow port for many seconds.
+    pub fn with_small_initial_windows(self) -> BoundPort {
+        if !self.address.ip().is_loopback()
+            && let Err(error) = set_initial_receive_buffer(&self.listener, INITIAL_RECEIVE_BUFFER_BYTES)
+        {
+            tracing::debug!(%error, "connections begin with the usual receive window");
+        }
+        self
     }
 
     /// Duplicates the socket. The port stays taken until both are dropped.

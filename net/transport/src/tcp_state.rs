@@ -3,6 +3,7 @@
 #![allow(unsafe_code)]
 
 use std::io;
+use std::net::TcpListener;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::time::Duration;
 
@@ -75,10 +76,53 @@ impl TcpState {
     }
 }
 
+/// Sets the receive buffer with which connections begin. The kernel still grows it as they are read. Before Linux 5.14
+/// it could not, so this fails there, and changes nothing.
+pub(crate) fn set_initial_receive_buffer(listener: &TcpListener, bytes: usize) -> io::Result<()> {
+    let unlock = || {
+        let locks: libc::c_int = 0;
+        let length = size_of_val(&locks) as libc::socklen_t;
+        let from = (&raw const locks).cast();
+        // SAFETY: the kernel reads `length` bytes, the size of `locks`.
+        let result =
+            unsafe { libc::setsockopt(listener.as_raw_fd(), libc::SOL_SOCKET, libc::SO_BUF_LOCK, from, length) };
+        if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    };
+    unlock()?;
+    // The kernel doubles the value, and takes it as a wish never to change it.
+    SockRef::from(listener).set_recv_buffer_size(bytes / 2)?;
+    unlock()
+}
+
 /// Has the kernel drop what is unsent when the socket is closed. glommio's stream gives only the number of its
 /// descriptor.
 pub(crate) fn reset_on_close(socket: &impl AsRawFd) -> io::Result<()> {
     // SAFETY: `socket` owns the descriptor, and is borrowed until this returns.
     let descriptor = unsafe { BorrowedFd::borrow_raw(socket.as_raw_fd()) };
     SockRef::from(&descriptor).set_linger(Some(Duration::ZERO))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::io::Read;
+    use std::net::TcpStream;
+
+    use super::*;
+
+    #[test]
+    fn small_initial_buffer_grows_as_the_connection_is_read() {
+        const BYTES: usize = 24 << 10;
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let usual = SockRef::from(&listener).recv_buffer_size().unwrap();
+        let initial = if set_initial_receive_buffer(&listener, BYTES).is_ok() { BYTES } else { usual };
+        let mut sender = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (mut accepted, _) = listener.accept().unwrap();
+        assert_eq!(SockRef::from(&accepted).recv_buffer_size().unwrap(), initial);
+        let sending = std::thread::spawn(move || io::copy(&mut io::repeat(0).take(64 << 20), &mut sender).unwrap());
+        let mut buffer = vec![0; 1 << 20];
+        while accepted.read(&mut buffer).unwrap() > 0 {}
+        sending.join().unwrap();
+        assert!(SockRef::from(&accepted).recv_buffer_size().unwrap() > BYTES);
+    }
 }
