@@ -199,6 +199,11 @@ impl Disks<'_> {
         self.impairments.was_disturbed(node)
     }
 
+    /// Whether that node was ever further from the others than on a local network.
+    pub fn was_distant(&self, node: NodeId) -> bool {
+        self.impairments.has_grown || self.had_bad_paths(node)
+    }
+
     /// Whether that node has ever lacked space for a chunk file.
     pub fn was_full(&self, node: NodeId) -> bool {
         self.nodes[&node].drives.was_full

@@ -41,6 +41,8 @@ pub const SLOW_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 pub const LAG_MIN: Duration = Duration::from_micros(micros(SLOW_LAG) / SLOW_FACTOR);
 /// A node can be far away if most of its round trips take this long.
 pub const FAR_DELAY: Duration = Duration::from_millis(10);
+/// A node is marked as far away after this long. If all paths become longer, nodes notice that up to 5 s apart.
+pub const FAR_AFTER: Duration = Duration::from_secs(6);
 /// A shorter round trip changes no judgement, and is not reported.
 pub const DELAY_MIN: Duration = Duration::from_micros(micros(FAR_DELAY) / SLOW_FACTOR / 2);
 /// A reported lag counts for this long.

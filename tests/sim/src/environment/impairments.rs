@@ -40,7 +40,7 @@ pub enum Direction {
 pub struct Impairment {
     /// Of a thousand packets.
     pub loss_per_mille: u64,
-    /// Added to every packet.
+    /// Distance from the other nodes. Its clients are near it.
     pub delay: Duration,
     /// The most that a random delay adds.
     pub jitter: Duration,
@@ -55,6 +55,8 @@ pub(crate) struct Impairments {
     meters: BTreeMap<NodeId, NodeMeter>,
     /// For each node, the peers to or from which messages were ever cut off, delayed or lost.
     disturbed: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    /// Whether all paths have become longer at some time. A node whose port is full cannot tell that from a queue.
+    pub has_grown: bool,
 }
 
 #[derive(Debug, Default)]
@@ -91,7 +93,8 @@ impl Impairments {
         let (node, impairment) = self.impaired?;
         let is_hit = from == Some(node) && impairment.direction != Direction::In
             || to == Some(node) && impairment.direction != Direction::Out;
-        if is_hit { Some(impairment) } else { None }
+        let delay = if from.is_some() && to.is_some() { impairment.delay } else { Duration::ZERO };
+        if is_hit { Some(Impairment { delay, ..impairment }) } else { None }
     }
 }
 
@@ -164,6 +167,7 @@ impl World {
     pub(crate) fn report_paths(&mut self, node: NodeId) {
         let Some(meter) = self.impairments.meters.get_mut(&node).filter(|meter| self.now >= meter.due) else { return };
         meter.due = self.now + SAMPLE_INTERVAL;
+        self.impairments.has_grown |= self.lines.nodes.delay > LOCAL_ROUND_TRIP;
         for (peer, sample) in std::mem::take(&mut meter.paths) {
             let round_trip = LOCAL_ROUND_TRIP + self.mean_delay(node, peer) + self.mean_delay(peer, node);
             let input = Input::PathMeasured(peer, TcpSample { round_trip, ..sample });

@@ -428,7 +428,7 @@ impl Checks {
             RecordBody::Far { node, far: true, .. } => {
                 self.marked_far += 1;
                 assert!(
-                    disks.was_slowed(node) || disks.had_bad_paths(node),
+                    disks.was_slowed(node) || disks.was_distant(node),
                     "record {index} says that {node} is far away, but it never was"
                 );
             }

@@ -68,6 +68,7 @@ impl Run {
         let usual = self.keep_in_flight(1, Duration::from_secs(10));
         self.keep_in_flight(4, Duration::from_secs(10));
         let crowded = self.keep_in_flight(4, Duration::from_secs(20)) / 2;
+        assert_eq!((self.world.checks.marked_slow, self.world.checks.marked_far), (0, 0), "{usual}, then {crowded}");
         assert!(usual > 400 && 100 * crowded >= 80 * usual, "{crowded} images in 10 s, and {usual} without a crowd");
         self.settle();
     }

@@ -171,7 +171,7 @@ impl Run {
         self.flow_without_avoiding(Duration::from_secs(8))
     }
 
-    /// One follower is far from all others. It is not avoided, and no image is sent twice.
+    /// One follower is far from all others. It is not marked as slow, and no image is sent twice.
     pub fn one_node_is_far(&mut self) -> RunSummary {
         self.wait_for_start();
         let leader = self.world.leader();

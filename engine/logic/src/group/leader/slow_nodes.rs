@@ -19,8 +19,8 @@ use proto::time::{Timestamp, micros, millis};
 
 use crate::io::events::Now;
 use crate::io::limits::{
-    FAR_DELAY, LAG_TTL, MEMBERSHIP_CHECK_INTERVAL, RECOVERED_AFTER, RECOVERED_AFTER_MAX, SLOW_AFTER, SLOW_FACTOR,
-    SLOW_LAG, SLOW_PROBE_INTERVAL,
+    FAR_AFTER, FAR_DELAY, LAG_TTL, MEMBERSHIP_CHECK_INTERVAL, RECOVERED_AFTER, RECOVERED_AFTER_MAX, SLOW_AFTER,
+    SLOW_FACTOR, SLOW_LAG, SLOW_PROBE_INTERVAL,
 };
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
@@ -61,6 +61,13 @@ impl Mark {
             Mark::Slow => SLOW_LAG,
             Mark::Far if Mutant::FarUnjudged.is_planted() => Duration::MAX,
             Mark::Far => FAR_DELAY,
+        }
+    }
+
+    fn wait(self) -> Duration {
+        match self {
+            Mark::Slow => SLOW_AFTER,
+            Mark::Far => FAR_AFTER,
         }
     }
 
@@ -118,7 +125,7 @@ impl SlowNodeDetector {
                 continue;
             }
             let since = before.get(&node).filter(|(due, _)| *due == slow).map_or(now, |(_, since)| *since);
-            let wait = if slow { SLOW_AFTER } else { self.probation(node) };
+            let wait = if slow { mark.wait() } else { self.probation(node) };
             if now < since + wait {
                 self.pending_verdicts.insert(node, (slow, since));
                 continue;

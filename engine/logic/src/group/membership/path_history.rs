@@ -24,6 +24,8 @@ const LOSSY_SPAN_MIN: usize = 6;
 const SPOILT_SAMPLES: usize = 3;
 /// Images are starved if they were in this many of the recent samples.
 const STARVED_SAMPLES_MIN: usize = 3;
+/// A delay is unsteady if its jitter is one part in this many.
+const UNSTEADY_PART: u32 = 5;
 /// Beyond this round trip, TCP's rate says little about a port.
 const NEAR_ROUND_TRIP: Duration = Duration::from_millis(12);
 
@@ -35,6 +37,7 @@ pub(super) struct PathSample {
     /// The latest round trip of a ping; `None` if the node is not pinged.
     pub ping: Option<Duration>,
     pub has_images: bool,
+    pub is_queued: bool,
     /// Images queued, while the port carried far less than it or the other node's has.
     pub is_starved: bool,
 }
@@ -61,6 +64,8 @@ pub(super) struct PathHistory {
     samples: VecDeque<RecordedSample>,
     /// The shortest round trip since the last `rebase`, which no queue can raise.
     shortest: Option<Duration>,
+    /// The shortest since the path came into use. Clients that fill a port raise the other one.
+    shortest_ever: Option<Duration>,
     /// Of the newest sample, also if that was not recorded.
     round_trip: Option<Duration>,
     sent: PacketCounts,
@@ -104,6 +109,7 @@ impl PathHistory {
     pub fn observe(&mut self, sample: &PathSample) {
         self.round_trip = sample.round_trip();
         self.shortest = self.shortest.into_iter().chain(self.round_trip).min();
+        self.shortest_ever = self.shortest_ever.into_iter().chain(self.round_trip).min();
         self.idle_samples = if sample.tcp.is_some() || sample.has_images { 0 } else { self.idle_samples + 1 };
         let Some(tcp) = sample.tcp else { return };
         self.sent += tcp.packets;
@@ -150,10 +156,13 @@ impl PathHistory {
         quantile(self.recent().filter_map(PathSample::round_trip), 4).or(self.shortest)
     }
 
-    /// By how much the delay exceeds the shortest round trip, if it has at least doubled.
+    /// By how much the delay exceeds the shortest round trip, if it has at least doubled and looks like a queue. A longer
+    /// route has a steady delay.
     pub fn added_delay(&self) -> Option<Duration> {
         let added = self.delay()?.saturating_sub(self.shortest?);
-        Some(if added >= self.shortest? { added } else { Duration::ZERO })
+        let is_unsteady = self.jitter().is_some_and(|jitter| jitter >= added / UNSTEADY_PART);
+        let is_queue = is_unsteady || self.recent().any(|sample| sample.is_queued);
+        Some(if is_queue && added >= self.shortest? { added } else { Duration::ZERO })
     }
 
     /// Takes the present delay as the length of the path. Call it only if no images can be queueing.
@@ -180,7 +189,7 @@ impl PathHistory {
 
     /// Whether images keep queueing at a low rate. `None` if that cannot show here.
     pub fn is_starved(&self) -> Option<bool> {
-        let is_far = self.shortest.is_some_and(|shortest| shortest > NEAR_ROUND_TRIP);
+        let is_far = self.shortest_ever.is_some_and(|shortest| shortest > NEAR_ROUND_TRIP);
         if is_far || !self.has_images() {
             return None;
         }

@@ -55,8 +55,6 @@ pub(crate) struct PathQuality {
     sampled_at: Option<Timestamp>,
     port: PortRates,
     paths: SmallMap<NodeId, PathHistory>,
-    /// The last that was known: with one path left, nobody can tell which end is far.
-    delay: Duration,
     full_until: Timestamp,
     /// The last verdict that showed a queue, and when that was.
     last_queue: Option<(PathVerdict, Timestamp)>,
@@ -133,6 +131,7 @@ impl PathQuality {
                 tcp: traffic.tcp.get(node).copied(),
                 ping: pings.iter().find(|(pinged, _)| pinged == node).map(|(_, round_trip)| *round_trip),
                 has_images: is_queued || traffic.active.contains(node),
+                is_queued,
                 is_starved: is_queued && (is_slow || Mutant::BusyPortIsSlow.is_planted()),
             };
             path.observe(&sample);
@@ -189,15 +188,16 @@ impl PathQuality {
         }
     }
 
-    fn judge(&mut self, now: Timestamp) -> PathVerdict {
-        self.delay = self.of_most(PathHistory::delay).unwrap_or(self.delay);
+    fn judge(&self, now: Timestamp) -> PathVerdict {
+        // Both ends of a single path report its delay, so neither stands out, and neither passes for near.
+        let delay = self.of_most(PathHistory::delay).or_else(|| self.paths.values().find_map(PathHistory::delay));
         // Loss that may be chance marks nobody, but it still shows that another node's is not unusual.
         let loss_of = |path: &PathHistory| {
             let loss = path.loss();
             Some(if loss.is_lasting { loss.per_mille } else { loss.per_mille.min(SLOW_LOSS_PER_MILLE as u16 - 1) })
         };
         PathVerdict {
-            delay: self.delay,
+            delay: delay.unwrap_or_default(),
             added_delay: self.of_most(PathHistory::added_delay).unwrap_or_default(),
             jitter: self.of_most(PathHistory::jitter).unwrap_or_default(),
             loss_per_mille: self.of_most(loss_of).filter(|_| !Mutant::LossUnjudged.is_planted()).unwrap_or(0),

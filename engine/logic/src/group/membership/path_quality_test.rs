@@ -117,7 +117,9 @@ fn full_port_at_either_end_explains_delay_and_loss() {
 
 #[test]
 fn delay_is_distance_unless_images_may_cause_it() {
-    assert_eq!(findings(&[USUAL, (9, (400, 400), &[FAR; 2])]), "delayed, far");
+    assert_eq!(findings(&[USUAL, (9, (400, 400), &[FAR; 2])]), "far");
+    assert_eq!(findings(&[USUAL, (9, (400, 400), &[Path { late_ms: 20, ..FAR }; 2])]), "delayed, far");
+    assert_eq!(findings(&[USUAL, (9, (400, 400), &[Path { is_queued: true, ..FAR }; 2])]), "delayed, far");
     let idle = Path { has_images: false, ..FAR };
     let idle_near = Path { has_images: false, ..GOOD };
     assert_eq!(findings(&[(9, (0, 1), &[idle_near; 2]), (9, (0, 1), &[idle; 2]), (9, (9, 9), &[FAR; 2])]), "far");

@@ -30,8 +30,8 @@ pub(crate) struct PeakRates {
 pub(super) struct PortRates {
     /// The newest first.
     samples: VecDeque<(Duration, NetworkBytes)>,
-    /// In each direction, the higher of the newest sample and the average, so that a burst counts at once.
-    present: NetworkBytes,
+    average: NetworkBytes,
+    newest: NetworkBytes,
     peaks: NetworkBytes,
 }
 
@@ -43,24 +43,29 @@ impl PortRates {
         if !is_avoided {
             self.peaks = self.peaks.map(|peak| peak - peak / FADING_PART);
         }
-        let average = self.rate_over(SAMPLES);
-        self.peaks = self.peaks.max(average);
-        self.present = average.max(self.rate_over(1));
+        self.average = self.rate_over(SAMPLES);
+        self.newest = self.rate_over(1);
+        self.peaks = self.peaks.max(self.average);
     }
 
-    /// In the busier direction.
+    /// In the busier direction. A burst counts at once.
     pub fn rate(&self) -> u64 {
-        self.present.received.max(self.present.sent)
+        let highest = self.average.max(self.newest);
+        highest.received.max(highest.sent)
     }
 
     pub fn peaks(&self) -> PeakRates {
         PeakRates { all: self.peaks.received.max(self.peaks.sent), from_nodes: self.peaks.from_nodes }
     }
 
-    /// Whether one direction carries three quarters of its peak. An uplink may be thinner than its downlink.
+    /// Whether one direction carries three quarters of its peak, or all of it just now. An uplink may be thinner than
+    /// its downlink.
     pub fn is_near_peak(&self) -> bool {
-        let is_near = |rate: u64, peak: u64| rate >= IDLE_RATE.max(peak - peak / 4);
-        is_near(self.present.received, self.peaks.received) || is_near(self.present.sent, self.peaks.sent)
+        let is_near = |direction: fn(NetworkBytes) -> u64| {
+            let peak = direction(self.peaks);
+            direction(self.average) >= IDLE_RATE.max(peak - peak / 4) || direction(self.newest) >= IDLE_RATE.max(peak)
+        };
+        is_near(|bytes| bytes.received) || is_near(|bytes| bytes.sent)
     }
 
     /// Whether it carries under a quarter of `peaks`. A peak from clients alone proves nothing: the network between
