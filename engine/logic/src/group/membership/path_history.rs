@@ -20,6 +20,8 @@ const RECENT_SAMPLES: usize = 12;
 const LOSSY_SAMPLES_MIN: usize = 3;
 /// ...that span more than this many. One burst or one short outage is not.
 const LOSSY_SPAN_MIN: usize = 6;
+/// A port that is merely full does not lose this much for long.
+const SEVERE_LOSS_PER_MILLE: u16 = 120;
 /// An outage spoils this many samples on each side of it.
 const SPOILT_SAMPLES: usize = 3;
 /// Images are starved if they were in this many of the recent samples.
@@ -75,12 +77,16 @@ pub(super) struct PathHistory {
     is_out: bool,
     samples_to_skip: usize,
     idle_samples: usize,
+    unacknowledged_samples: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct RecordedSample {
     sample: PathSample,
+    outgoing: PacketCounts,
     incoming: PacketCounts,
+    /// This node's port was full, so only severe loss counts.
+    was_full: bool,
 }
 
 impl PathSample {
@@ -111,10 +117,12 @@ impl PathHistory {
         self.shortest = self.shortest.into_iter().chain(self.round_trip).min();
         self.shortest_ever = self.shortest_ever.into_iter().chain(self.round_trip).min();
         self.idle_samples = if sample.tcp.is_some() || sample.has_images { 0 } else { self.idle_samples + 1 };
+        self.unacknowledged_samples += 1;
         let Some(tcp) = sample.tcp else { return };
         self.sent += tcp.packets;
         if tcp.is_acknowledged {
             self.is_out = false;
+            self.unacknowledged_samples = 0;
         } else if tcp.is_silent && !self.is_out {
             self.is_out = true;
             self.samples.drain(..SPOILT_SAMPLES.min(self.samples.len()));
@@ -128,16 +136,25 @@ impl PathHistory {
             self.samples_to_skip = if self.is_out { SPOILT_SAMPLES } else { self.samples_to_skip - 1 };
             return;
         }
+        let mut outgoing = sample.tcp.unwrap_or_default().packets;
         if is_port_full || self.peer().is_port_full {
             sample = PathSample { tcp: None, ping: None, ..sample };
+        }
+        if self.peer().is_port_full {
+            outgoing = PacketCounts::default();
             incoming = PacketCounts::default();
         }
         self.samples.truncate(SAMPLES_MAX - 1);
-        self.samples.push_front(RecordedSample { sample, incoming });
+        self.samples.push_front(RecordedSample { sample, outgoing, incoming, was_full: is_port_full });
     }
 
     pub fn is_unused(&self) -> bool {
         self.idle_samples >= SAMPLES_MAX
+    }
+
+    /// Whether it has had an acknowledgement lately.
+    pub fn is_alive(&self) -> bool {
+        self.unacknowledged_samples < RECENT_SAMPLES
     }
 
     /// Whether its packets get no acknowledgement at all. The kernel of a node that is paused or has ended still
@@ -157,11 +174,11 @@ impl PathHistory {
     }
 
     /// By how much the delay exceeds the shortest round trip, if it has at least doubled and looks like a queue. A longer
-    /// route has a steady delay.
+    /// route has a steady delay, and drops nothing.
     pub fn added_delay(&self) -> Option<Duration> {
         let added = self.delay()?.saturating_sub(self.shortest?);
         let is_unsteady = self.jitter().is_some_and(|jitter| jitter >= added / UNSTEADY_PART);
-        let is_queue = is_unsteady || self.recent().any(|sample| sample.is_queued);
+        let is_queue = is_unsteady || self.loss().per_mille > 0 || self.recent().any(|sample| sample.is_queued);
         Some(if is_queue && added >= self.shortest? { added } else { Duration::ZERO })
     }
 
@@ -183,8 +200,14 @@ impl PathHistory {
     }
 
     pub fn loss(&self) -> PathLoss {
-        let outgoing = self.loss_of(|recorded| recorded.sample.tcp.unwrap_or_default().packets);
-        outgoing.max(self.loss_of(|recorded| recorded.incoming))
+        let loss_in = |direction: fn(&RecordedSample) -> PacketCounts| {
+            let all = self.loss_of(direction);
+            if all.is_lasting && all.per_mille >= SEVERE_LOSS_PER_MILLE {
+                return all;
+            }
+            self.loss_of(|recorded| if recorded.was_full { PacketCounts::default() } else { direction(recorded) })
+        };
+        loss_in(|recorded| recorded.outgoing).max(loss_in(|recorded| recorded.incoming))
     }
 
     /// Whether images keep queueing at a low rate. `None` if that cannot show here.

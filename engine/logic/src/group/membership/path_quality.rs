@@ -157,15 +157,16 @@ impl PathQuality {
         self.remember_queue(now, verdict, ring.member(me).is_some_and(|member| member.slow) && !is_distance)
     }
 
-    /// Follows the paths that are in use, to nodes that are up.
+    /// Follows the paths that are in use. A very bad one makes a node count as down now and then, so that alone does not
+    /// end its history.
     fn choose_paths(&mut self, traffic: &CoreTraffic, ring: &Ring, me: NodeId) {
-        for node in traffic.tcp.keys().chain(&traffic.active).chain(&traffic.queued) {
-            if self.paths.len() < PATHS_MAX {
-                self.paths.entry(*node).or_default();
+        let is_up = |node: NodeId| ring.member(node).is_some_and(|member| member.up);
+        self.paths.retain(|node, path| (is_up(*node) || path.is_alive()) && !path.is_unused());
+        for &node in traffic.tcp.keys().chain(&traffic.active).chain(&traffic.queued) {
+            if node != me && is_up(node) && self.paths.len() < PATHS_MAX {
+                self.paths.entry(node).or_default();
             }
         }
-        let is_up = |node: NodeId| ring.member(node).is_some_and(|member| member.up);
-        self.paths.retain(|node, path| *node != me && is_up(*node) && !path.is_unused());
     }
 
     /// Whether this node's port carries about as much as ever, and not far less than those of the others have.

@@ -105,6 +105,8 @@ fn loss_counts_on_most_paths_in_either_direction() {
 fn full_port_at_either_end_explains_delay_and_loss() {
     let overflowing = Path { is_queued: true, lost_of_50: 5, late_ms: 60, ..FAR };
     assert_eq!(findings(&[USUAL, (60, (800, 800), &[overflowing; 2]), (9, (0, 1), &[GOOD; 2])]), "");
+    let hopeless = Path { lost_of_50: 10, ..overflowing };
+    assert_eq!(findings(&[USUAL, (60, (800, 800), &[hopeless; 2])]), "loss");
     let at_peer = Path { is_peer_full: true, is_queued: false, ..overflowing };
     assert_eq!(findings(&[USUAL, (60, (0, 1), &[at_peer; 2])]), "");
     assert_eq!(findings(&[USUAL, (60, (90_000, 9000), &[LOSSY; 2])]), "", "a fast port has a short queue");
@@ -120,6 +122,7 @@ fn delay_is_distance_unless_images_may_cause_it() {
     assert_eq!(findings(&[USUAL, (9, (400, 400), &[FAR; 2])]), "far");
     assert_eq!(findings(&[USUAL, (9, (400, 400), &[Path { late_ms: 20, ..FAR }; 2])]), "delayed, far");
     assert_eq!(findings(&[USUAL, (9, (400, 400), &[Path { is_queued: true, ..FAR }; 2])]), "delayed, far");
+    assert_eq!(findings(&[USUAL, (9, (400, 400), &[Path { lost_of_50: 1, ..FAR }; 2])]), "delayed, far");
     let idle = Path { has_images: false, ..FAR };
     let idle_near = Path { has_images: false, ..GOOD };
     assert_eq!(findings(&[(9, (0, 1), &[idle_near; 2]), (9, (0, 1), &[idle; 2]), (9, (9, 9), &[FAR; 2])]), "far");
