@@ -31,6 +31,8 @@ pub(crate) struct SharedStream {
     received: Cell<u64>, // bytes that this clone took from the socket
     /// Whether the other end is a node.
     pub(crate) is_peer: bool,
+    /// A socket pair within this process. Its bytes pass no port, so they are no traffic.
+    is_pair: bool,
 }
 
 /// The TLS state of an encrypted connection.
@@ -44,7 +46,8 @@ impl SharedStream {
     /// Moves a connected socket into this core's executor.
     pub(crate) fn adopt(descriptor: OwnedFd, tls: Option<Box<TlsConnection>>) -> io::Result<SharedStream> {
         let socket = Socket::from(descriptor);
-        if !socket.local_addr()?.is_unix() {
+        let is_pair = socket.local_addr()?.is_unix();
+        if !is_pair {
             set_options(&socket)?;
         }
         let secure = tls.map(|tls| Rc::new(RefCell::new(TlsState { tls, taken: 0, unblocked: 0 })));
@@ -53,6 +56,7 @@ impl SharedStream {
             secure,
             received: Cell::new(0),
             is_peer: false,
+            is_pair,
         })
     }
 
@@ -91,7 +95,9 @@ impl SharedStream {
         let into = &mut into[..length];
         let received = ready!(Pin::new(&mut *self.tcp.borrow_mut()).poll_read(context, into))?;
         self.received.set(self.received.get() + received as u64);
-        traffic::count_received(received, self.is_peer);
+        if !self.is_pair {
+            traffic::count_received(received, self.is_peer);
+        }
         Poll::Ready(Ok(received))
     }
 
@@ -105,11 +111,17 @@ impl SharedStream {
         self.secure.as_ref().is_some_and(|secure| secure.borrow().tls.is_inside_record())
     }
 
+    fn count_sent(&self, bytes: usize) {
+        if !self.is_pair {
+            traffic::count_sent(bytes, self.is_peer);
+        }
+    }
+
     /// Writes some bytes of `slices`. After `Pending` the next call must have the same bytes.
     pub(crate) fn poll_write(&self, context: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
         let Some(secure) = &self.secure else {
             let sent = ready!(Pin::new(&mut *self.tcp.borrow_mut()).poll_write_vectored(context, slices))?;
-            traffic::count_sent(sent, self.is_peer);
+            self.count_sent(sent);
             return Poll::Ready(Ok(sent));
         };
         let TlsState { tls, taken, unblocked } = &mut *secure.borrow_mut();
@@ -129,7 +141,7 @@ impl SharedStream {
             };
             *unblocked = unblocked.saturating_add(sent);
             tls.on_sent(sent);
-            traffic::count_sent(sent, self.is_peer);
+            self.count_sent(sent);
         }
         Poll::Ready(Ok(std::mem::take(taken)))
     }
