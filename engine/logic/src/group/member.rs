@@ -287,7 +287,12 @@ impl GroupMember {
     /// Handles a note from a core of this node.
     pub fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
         match note {
-            CoreNote::Lag(lag) => self.lag_reporter.on_core(cx, from, lag, &self.reachability),
+            CoreNote::Lag(lag) => {
+                if !self.catch_up.is_done(self.state.applied()) {
+                    self.lag_reporter.paths.on_port_full(cx.now.mono); // The log comes as fast as it can.
+                }
+                self.lag_reporter.on_core(cx, from, lag, &self.reachability);
+            }
             CoreNote::Traffic(traffic) => self.lag_reporter.paths.add(*traffic),
             CoreNote::Awaited(nodes) => {
                 for node in nodes {

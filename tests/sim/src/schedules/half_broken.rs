@@ -203,6 +203,7 @@ impl Run {
         self.pass(Duration::from_secs(1));
         self.eventually("the node has caught up", |run| !run.condition_of(away).is_catching_up);
         assert_eq!(self.world.leader(), leader);
+        assert_eq!(self.world.checks.marked_slow, 0, "a node that catches up is marked");
     }
 
     /// A follower stays away while so many images pile up. Returns it.

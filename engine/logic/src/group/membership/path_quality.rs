@@ -110,6 +110,11 @@ impl PathQuality {
         PeerReport { peaks: self.port.peaks(), is_port_full: now < self.full_until, packets }
     }
 
+    /// This node fills its own port for the moment, whatever its rate says.
+    pub fn on_port_full(&mut self, now: Timestamp) {
+        self.full_until = now + FULL_TIME;
+    }
+
     /// Takes a sample, and judges; call it every `REPORT_INTERVAL`. `pings` has the latest round trips.
     pub(super) fn sample(
         &mut self,
@@ -139,7 +144,7 @@ impl PathQuality {
         }
         let is_busy = self.is_busy();
         if is_busy && self.of_most(PathHistory::queue_delay).is_some_and(|delay| delay >= QUEUE_DELAY) {
-            self.full_until = now + FULL_TIME;
+            self.on_port_full(now);
         }
         let may_be_full = now < self.full_until || is_busy && self.port.rate() >= FAST_RATE;
         let is_full = may_be_full && !Mutant::BusyPortIsSlow.is_planted();
@@ -169,9 +174,9 @@ impl PathQuality {
         }
     }
 
-    /// Whether this node's port carries about as much as ever, and not far less than those of the others have.
+    /// Whether this node's port carries about as much as ever, and at least half as much as those of the others have.
     fn is_busy(&self) -> bool {
-        let is_outdone = self.of_most(|path| Some(self.port.is_far_below(path.peer().peaks))) == Some(true);
+        let is_outdone = self.of_most(|path| Some(self.port.is_below_half_of(path.peer().peaks))) == Some(true);
         self.port.is_near_peak() && !is_outdone
     }
 

@@ -155,6 +155,12 @@ fn port_without_a_peak_is_compared_with_most_of_its_peers() {
     assert_eq!(beside([300, 300]), "", "all ports are thin");
     assert_eq!(beside([1600, 300]), "", "one is faster");
     assert_eq!(beside([0, 0]), "", "they are older");
+    let delayed_beside = |peer_peak_kb| {
+        let paths = [Path { peer_peak_kb, is_queued: true, ..FAR }; 2];
+        findings(&[(1, (0, 1), &[GOOD; 2]), (9, (100, 150), &paths)])
+    };
+    assert_eq!(delayed_beside(600), "delayed, far");
+    assert_eq!(delayed_beside(400), "", "it is busy");
 }
 
 #[test]

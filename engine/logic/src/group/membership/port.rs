@@ -74,6 +74,12 @@ impl PortRates {
         self.rate() < peaks.all / 4 && self.rate() < peaks.from_nodes / 2
     }
 
+    /// As `is_far_below`, for half of `peaks`, and without regard to a burst.
+    pub fn is_below_half_of(&self, peaks: PeakRates) -> bool {
+        let rate = self.average.received.max(self.average.sent);
+        rate < peaks.all / 2 && rate < peaks.from_nodes
+    }
+
     fn rate_over(&self, samples: usize) -> NetworkBytes {
         let mut bytes = NetworkBytes::default();
         let mut total = Duration::ZERO;
