@@ -38,7 +38,7 @@ pub fn wrong_mtu(case: &mut Case) -> Result<(), Problem> {
     play(case, cameras(), |case, scene| {
         scene.network.set_port_mtu(scene.victim, 1500)?;
         case.count("wrong MTU");
-        scene.wait_named("large packets get lost")?;
+        scene.wait_named(&["large packets get lost"])?;
         scene.load.wait_accepted(100, "a wrong MTU")?;
         scene.load.wait_received("a wrong MTU")?;
         scene.network.set_port_mtu(scene.victim, 9000)?;
@@ -51,7 +51,8 @@ pub fn slow_port(case: &mut Case) -> Result<(), Problem> {
     play(case, cameras(), |case, scene| {
         scene.network.limit_port(scene.victim, 1_000_000)?;
         case.count("slow port");
-        scene.wait_named("its network port")?;
+        // The queue before the port may show in the round trips, or overflow, before images starve.
+        scene.wait_named(&["its network port", "most of them"])?;
         scene.load.wait_accepted(20, "a slow port")?;
         scene.network.unlimit_port(scene.victim)
     })
@@ -68,11 +69,11 @@ pub fn flaps(case: &mut Case) -> Result<(), Problem> {
             scene.network.heal()?;
             scene.cluster.wait_ready(LONG_TIMEOUT)?;
             case.pass(4_000, 5_000)?;
-            if flap >= 2 && is_named(&scene.cluster, scene.victim, "keeps failing").is_ok() {
+            if flap >= 2 && is_named(&scene.cluster, scene.victim, &["keeps failing"]).is_ok() {
                 return scene.load.wait_accepted(20, "flaps");
             }
         }
-        is_named(&scene.cluster, scene.victim, "keeps failing")
+        is_named(&scene.cluster, scene.victim, &["keeps failing"])
     })
 }
 
@@ -115,16 +116,17 @@ fn play(
 }
 
 impl Scene {
-    fn wait_named(&mut self, cause: &str) -> Result<(), Problem> {
+    fn wait_named(&mut self, causes: &[&str]) -> Result<(), Problem> {
         let victim = self.victim;
-        self.cluster.wait_for("the status names the cause", LONG_TIMEOUT, |cluster| is_named(cluster, victim, cause))
+        self.cluster.wait_for("the status names the cause", LONG_TIMEOUT, |cluster| is_named(cluster, victim, causes))
     }
 }
 
-fn is_named(cluster: &Cluster, node: u64, cause: &str) -> Result<(), Problem> {
+fn is_named(cluster: &Cluster, node: u64, causes: &[&str]) -> Result<(), Problem> {
     let issues = health_issues(cluster)?;
     let names_it = |issue: &serde_json::Value| {
-        issue["node"] == node && issue["reason"].as_str().is_some_and(|reason| reason.contains(cause))
+        issue["node"] == node
+            && issue["reason"].as_str().is_some_and(|reason| causes.iter().any(|cause| reason.contains(cause)))
     };
-    ensure(issues.iter().any(names_it), || format!("nothing says {cause:?} of node {node}: {issues:?}"))
+    ensure(issues.iter().any(names_it), || format!("nothing says {causes:?} of node {node}: {issues:?}"))
 }
