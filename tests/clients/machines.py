@@ -4,6 +4,7 @@ import contextlib
 import fcntl
 import os
 import random
+import re
 import signal
 import socket
 import threading
@@ -22,6 +23,10 @@ class Machine:
         self.heard = b""
         #: It answers as the gateway of a node that is marked as slow does.
         self.is_slow = False
+        #: If False, it answers `/readyz` with 503, as the gateway of a node that knows no leader does.
+        self.is_ready = True
+        self._may_answer = threading.Event()
+        self._may_answer.set()
         self._sockets = []
 
     def serve(self, gateway):
@@ -30,10 +35,23 @@ class Machine:
         def relay(client):
             server = socket.create_connection(gateway)
             self._sockets.append(server)
-            threading.Thread(target=self._copy, args=(server, client, False), daemon=True).start()
-            self._copy(client, server, True)
+            paths = [b""]
+            threading.Thread(target=self._copy_answers, args=(server, client, paths), daemon=True).start()
+            self._copy_requests(client, server, paths)
 
         self._listen(relay)
+
+    def hold_answers(self):
+        """Only probes are answered. Other requests still take effect, so a client that repeats them carelessly doubles an image."""
+        self._may_answer.clear()
+
+    def cut_off(self):
+        self.is_ready = False
+        self.hold_answers()
+
+    def recover(self):
+        self.is_ready = True
+        self._may_answer.set()
 
     def hang(self):
         def read(client):
@@ -53,6 +71,7 @@ class Machine:
         while self._sockets:
             with self._sockets.pop(0) as connection, contextlib.suppress(OSError):
                 connection.shutdown(socket.SHUT_RDWR)
+        self.recover()
         self.heard = b""
 
     def _listen(self, handle):
@@ -73,14 +92,28 @@ class Machine:
 
         threading.Thread(target=accept, daemon=True).start()
 
-    def _copy(self, source, target, is_from_client):
+    def _copy_requests(self, source, target, paths):
+        """`paths` gets the path of each request on this connection."""
         with contextlib.suppress(OSError):
             while piece := source.recv(1 << 16):
-                if is_from_client:
-                    self.heard += piece
+                self.heard += piece
+                if request := re.match(rb"[A-Z]+ (/[^ ?]*)", piece):
+                    paths.append(request[1])
                 if self.is_slow and piece.startswith(b"GET /readyz?strict=true"):
                     source.sendall(BUSY)
                     continue
+                target.sendall(piece)
+        with contextlib.suppress(OSError):
+            target.shutdown(socket.SHUT_WR)
+
+    def _copy_answers(self, source, target, paths):
+        with contextlib.suppress(OSError):
+            while piece := source.recv(1 << 16):
+                if paths[-1].startswith(b"/v1/"):
+                    self._may_answer.wait()
+                if paths[-1] == b"/readyz" and not self.is_ready:
+                    # The headers stay, with the cluster's id and the body's length.
+                    piece = piece.replace(b"200 OK", b"503 Service Unavailable", 1).replace(b"ready\n", b"later\n")
                 if self.is_slow and piece.startswith(b"HTTP/1.1 "):
                     piece = piece.replace(b"\r\n", b"\r\nheliograph-slow: true\r\n", 1)
                 target.sendall(piece)

@@ -22,7 +22,7 @@ import signal
 import sys
 from pathlib import Path
 
-from clients import addresses, ahead, history, outputs, receiving, sending, shared_cluster, slow_nodes, stage, typescript, working
+from clients import addresses, ahead, history, isolated_nodes, outputs, receiving, sending, shared_cluster, slow_nodes, stage, typescript, working
 from clients.context import ScenarioContext
 from clients.machines import PORT
 from harness.checks import HELIO, workspace
@@ -30,7 +30,7 @@ from harness.checks import HELIO, workspace
 THROUGH_A_GATEWAY = "_through_a_gateway"
 SCENARIOS = {
     name.removeprefix("test_"): scenario
-    for module in (sending, receiving, working, outputs, history, ahead, addresses, slow_nodes, typescript)
+    for module in (sending, receiving, working, outputs, history, ahead, addresses, slow_nodes, isolated_nodes, typescript)
     for name, scenario in vars(module).items()
     if name.startswith("test_")
 }

@@ -4,6 +4,7 @@
 import { Affinity } from "./affinity.js";
 import { Departure } from "./departure.js";
 import { Failback } from "./failback.js";
+import { Isolation } from "./isolation.js";
 import { Liveness } from "./liveness.js";
 import { FRESH_MS, Lookup } from "./lookup.js";
 import { isNode, ownAddresses } from "./node.js";
@@ -11,8 +12,14 @@ import { isNode, ownAddresses } from "./node.js";
 /** A gateway that the client has left must show its cluster again after this time. */
 const LEFT_MS_MAX = 10_000;
 
-/** If the gateway answers, it calls `onHeard` and gives true. It never throws. */
-type Probe = (gateway: Gateway, signal: AbortSignal) => Promise<boolean>;
+/** How gateways are probed. None of these throws. */
+export interface Probes {
+  /** If the gateway answers, it calls `onHeard` and gives true. */
+  isAlive(gateway: Gateway, signal: AbortSignal): Promise<boolean>;
+  /** If the gateway says that it is not ready: the cluster to which a successor must belong. */
+  clusterIfUnready(gateway: Gateway): Promise<string | undefined>;
+  isReadyIn(gateway: Gateway, cluster: string): Promise<boolean>;
+}
 
 /** One server. Without `ip`, it is whichever one `fetch` reaches at the address. */
 export class Gateway {
@@ -40,11 +47,21 @@ export class Gateway {
     this.address = host.address;
     this.ip = ip;
     this.isIpv6 = ip?.includes(":") ?? false;
+    const { probes } = gateways;
+    const others = (): Gateway[] => gateways.othersThan(this);
+    const moveTo = (successor: Gateway): void => gateways.replace(this, successor);
+    const isolation = new Isolation<Gateway>({
+      others,
+      clusterIfUnready: () => probes.clusterIfUnready(this),
+      isReadyIn: probes.isReadyIn,
+      moveTo,
+    });
     this.liveness = new Liveness<Gateway>(this, {
       isAlone: () => !gateways.hasChoice,
-      others: () => gateways.othersThan(this),
-      probe: gateways.probe,
-      moveTo: (successor) => gateways.replace(this, successor),
+      others,
+      probe: probes.isAlive,
+      moveTo,
+      isIsolated: (since) => isolation.onQuiet(since),
     });
   }
 
@@ -127,7 +144,7 @@ export class Gateways {
   readonly hosts: readonly Host[];
   /** False for a single address that is not looked up: whichever cluster answers there is the client's. */
   readonly hasChoice: boolean;
-  readonly probe: Probe;
+  readonly probes: Probes;
   readonly failback = new Failback();
   readonly departure = new Departure();
   readonly affinity = new Affinity();
@@ -136,8 +153,8 @@ export class Gateways {
   /** A slow gateway and its successor, while the client is pinned. */
   #move: [Gateway, Gateway] | undefined;
 
-  constructor(addresses: readonly string[], probe: Probe) {
-    this.probe = probe;
+  constructor(addresses: readonly string[], probes: Probes) {
+    this.probes = probes;
     this.hosts = addresses.map((address) => new Host(this, address));
     this.hasChoice = this.hosts.length > 1 || this.hosts.some(({ lookup }) => lookup);
     // Clients with the same list must not all load one node.
@@ -155,7 +172,7 @@ export class Gateways {
     return [...listed.slice(start), ...listed.slice(0, start)];
   }
 
-  /** Those that could replace a silent or slow gateway. The only one that answers may be new in its name. */
+  /** Those that could replace a silent, isolated or slow gateway. The only one that answers may be new in its name. */
   othersThan({ address, ip }: Gateway): Gateway[] {
     this.refresh();
     return this.all.filter((other) => other.address !== address || other.ip !== ip);

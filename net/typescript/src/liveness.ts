@@ -8,7 +8,7 @@ import { pause } from "./time.js";
 
 const TICK_MS = 100;
 /** Before the first probe. A claim, which is confirmed each second, causes none. */
-const QUIET_MS = 1250;
+export const QUIET_MS = 1250;
 /** From the first probe until others are probed. */
 const ALONE_MS = 500;
 /** From the first probe until the gateway is left, on a fast network. */
@@ -16,13 +16,13 @@ const GRACE_MS = 1250;
 /** The grace grows by this multiple of the time that another gateway took. */
 const SLOWER_MAX = 4;
 /** The pause after an answered check, as a multiple of its duration. Probes must not fill a slow network. */
-const PAUSE_FACTOR = 4;
+export const PAUSE_FACTOR = 4;
 /** Other gateways that are probed at once. */
 export const OTHERS_MAX = 3;
 /** A gateway that returns after it was left may only have been slow. Its grace doubles, for this long. */
 const REMEMBER_MS = 600_000;
 /** A check ends without a result after this long. */
-const CHECK_MS_MAX = 10_000;
+export const CHECK_MS_MAX = 10_000;
 /** A browser opens no more to one server, so a probe would wait behind the requests. */
 const BROWSER_CONNECTIONS = 6;
 
@@ -34,6 +34,8 @@ export interface Probing<T> {
   /** If it is answered, it calls `onHeard` and gives true. It never throws. */
   probe(gateway: T, signal: AbortSignal): Promise<boolean>;
   moveTo(gateway: T): void;
+  /** Called at each tick of a wait. True if the wait should end, although the gateway answers. */
+  isIsolated(since: number): boolean;
 }
 
 /** What is known of one gateway. */
@@ -41,7 +43,7 @@ export class Liveness<T> {
   readonly #gateway: T;
   readonly #probing: Probing<T>;
   /** Each ends one wait. */
-  readonly #waits = new Set<() => void>();
+  readonly #waits = new Set<(why: string) => void>();
   #heardAt = -Infinity;
   #silentAt = -Infinity;
   #nextCheckAt = -Infinity;
@@ -57,14 +59,15 @@ export class Liveness<T> {
     this.#heardAt = performance.now();
   }
 
-  /** Calls `end` if the gateway falls silent, unless the result is called first. */
-  watch(end: () => void): () => void {
+  /** Calls `end` if the gateway falls silent or is isolated, unless the result is called first. */
+  watch(end: (why: string) => void): () => void {
     if (this.#probing.isAlone()) return () => undefined;
     const since = performance.now();
     const timer = setInterval(() => {
       const dueAt = Math.max(since + QUIET_MS, this.#heardAt + QUIET_MS, this.#nextCheckAt);
       const isDue = performance.now() >= dueAt && (isNode || this.#waits.size < BROWSER_CONNECTIONS);
       if (isDue && this.#probing.others().length) void this.#check();
+      if (this.#probing.isIsolated(since)) end("it is not ready, while another node is");
     }, TICK_MS);
     this.#waits.add(end);
     return () => {
@@ -85,7 +88,7 @@ export class Liveness<T> {
     if (successor !== undefined) {
       this.#probing.moveTo(successor);
       this.#silentAt = now;
-      for (const end of this.#waits) end();
+      for (const end of this.#waits) end("it fell silent, while another node answers");
     } else if (this.#heardAt >= began) {
       this.#nextCheckAt += Math.min(PAUSE_FACTOR * (now - began), CHECK_MS_MAX);
     }

@@ -4,7 +4,7 @@ import { CLUSTER_HEADER, clusterId } from "./affinity.js";
 import { SLOW_HEADER } from "./departure.js";
 import { NotGatewayError, HeliographError, SilenceError, ForeignClusterError, UPGRADE, UnconnectedError, UntrustedError, ours } from "./errors.js";
 import { PROBE_MS_MAX } from "./failback.js";
-import { type Gateway, Gateways } from "./gateways.js";
+import { type Gateway, Gateways, type Probes } from "./gateways.js";
 import { type Key, KeyFile } from "./keys.js";
 import { OTHERS_MAX, sample } from "./liveness.js";
 import { RETRY_MS } from "./lookup.js";
@@ -146,8 +146,12 @@ export class Transport {
   #keyFile: KeyFile | undefined;
 
   constructor(addresses: string[] | Gateways, patience: number, token?: string, keyFile?: string) {
-    const probe = (gateway: Gateway, signal: AbortSignal): Promise<boolean> => this.#probe(gateway, signal).catch(() => false);
-    this.#gateways = addresses instanceof Gateways ? addresses : new Gateways(addresses, probe);
+    const probes: Probes = {
+      isAlive: (gateway, signal) => this.#probe(gateway, signal).catch(() => false),
+      clusterIfUnready: (gateway) => this.#clusterIfUnready(gateway, AbortSignal.timeout(PROBE_MS_MAX)).catch(() => undefined),
+      isReadyIn: (gateway, cluster) => this.#isReady(gateway, AbortSignal.timeout(PROBE_MS_MAX), cluster).catch(() => false),
+    };
+    this.#gateways = addresses instanceof Gateways ? addresses : new Gateways(addresses, probes);
     this.patience = patience;
     this.#token = token;
     this.#keyFile = keyFile === undefined ? undefined : new KeyFile(keyFile);
@@ -358,7 +362,7 @@ export class Transport {
     const stop = new AbortController();
     const end = (): void => stop.abort(TIMED_OUT);
     const heard = afterSilence(silenceMs + bytes / UPLOAD_BYTES_PER_MS, end);
-    const unwatch = gateway.liveness.watch(() => stop.abort("it fell silent, while another node answers"));
+    const unwatch = gateway.liveness.watch((why) => stop.abort(why));
     asking.signal?.addEventListener("abort", end);
     let response: Response;
     try {
@@ -398,18 +402,31 @@ export class Transport {
 
   /** Whether it answers. A refusal counts, since a proxy may not pass this path on. */
   async #probe(gateway: Gateway, signal: AbortSignal): Promise<boolean> {
-    const response = await this.#sendProbe(gateway, "/livez", signal);
-    // Read to its end, so that the connection is kept.
-    await response.body?.pipeTo(new WritableStream());
-    if (UNREACHED.includes(response.status)) return false;
-    gateway.liveness.onHeard();
-    return true;
+    return (await this.#headOf(gateway, "/livez", signal)) !== undefined;
   }
 
-  async #isReady(gateway: Gateway, signal: AbortSignal): Promise<boolean> {
+  /** The probe is not strict, since a slow node still serves. A client that has no cluster yet goes by the gateway's. */
+  async #clusterIfUnready(gateway: Gateway, signal: AbortSignal): Promise<string | undefined> {
+    const head = await this.#headOf(gateway, "/readyz", signal);
+    if (head?.status !== 503) return undefined;
+    return this.#gateways.affinity.cluster ?? clusterId(head.headers.get(CLUSTER_HEADER));
+  }
+
+  /** The status and headers of the answer to a probe; none if a proxy has not reached the gateway. */
+  async #headOf(gateway: Gateway, path: string, signal: AbortSignal): Promise<Pick<Response, "status" | "headers"> | undefined> {
+    const response = await this.#sendProbe(gateway, path, signal);
+    // Read to its end, so that the connection is kept.
+    await response.body?.pipeTo(new WritableStream());
+    if (UNREACHED.includes(response.status)) return undefined;
+    gateway.liveness.onHeard();
+    return response;
+  }
+
+  /** Whether it is fit to serve, and belongs to `wanted`: by default the client's cluster. */
+  async #isReady(gateway: Gateway, signal: AbortSignal, wanted?: string): Promise<boolean> {
     const response = await this.#sendProbe(gateway, "/readyz?strict=true", signal);
     if ((await new Answer(response, gateway, () => undefined).text()) !== "ready\n") return false;
-    const { cluster } = this.#gateways.affinity;
+    const cluster = wanted ?? this.#gateways.affinity.cluster;
     if (cluster) await this.#check(gateway, { signal }, cluster);
     return true;
   }

@@ -27,7 +27,7 @@ OnStream = Callable[[Callable[[], None]], None]
 
 
 class SilentError(OSError):
-    """A gateway answers no probe, while another one does."""
+    """A gateway answers no probe, while another one does; or it is not ready, while another one is."""
 
 
 class Body(NamedTuple):

@@ -17,6 +17,7 @@ from .._shared.runtime import Origin
 from .affinity import Affinity
 from .departure import Departure
 from .failback import Failback
+from .isolation import Isolation
 from .liveness import Liveness
 from .lookup import FRESH_SECONDS, Lookup
 
@@ -37,6 +38,7 @@ class Gateway:
         #: Its last answer said that its node is marked as slow.
         self.is_slow = False
         self.liveness = Liveness()
+        self.isolation = Isolation()
         #: The cluster id that it last reported. That holds until `checked_until`.
         self.cluster: str | None = None
         self.checked_until = -math.inf

@@ -18,7 +18,7 @@ from typing import Any, NamedTuple, TypeVar
 from .._shared.runtime import TICK_SECONDS, Runtime, SilentError
 
 #: Before the first probe. A claim, which is confirmed each second, causes none.
-_QUIET_SECONDS = 1.25
+QUIET_SECONDS = 1.25
 #: From the first probe until others are probed.
 _ALONE_SECONDS = 0.5
 #: From the first probe until the gateway is left, on a fast network.
@@ -26,7 +26,7 @@ _GRACE_SECONDS = 1.25
 #: The grace grows by this multiple of the time that another gateway took.
 _SLOWER_MAX = 4
 #: The pause after an answered check, as a multiple of its duration. Probes must not fill a slow network.
-_PAUSE_FACTOR = 4
+PAUSE_FACTOR = 4
 #: Other gateways that are probed at once.
 _OTHERS_MAX = 3
 #: A gateway that returns after it was left may only have been slow. Its grace doubles, for this long.
@@ -61,7 +61,7 @@ class Liveness:
         if since < self._silent_at:
             raise SilentError("it fell silent, while another node answers")
         now = time.monotonic()
-        if probing.others and now >= max(since + _QUIET_SECONDS, self._next_check_at):
+        if probing.others and now >= max(since + QUIET_SECONDS, self._next_check_at):
             self._next_check_at = now + CHECK_SECONDS_MAX
             spawn(probing.runtime, self._check(probing))
 
@@ -76,7 +76,7 @@ class Liveness:
             successor.take_over()
             self._silent_at = now
         elif self._heard_at >= began:
-            self._next_check_at += min(_PAUSE_FACTOR * (now - began), CHECK_SECONDS_MAX)
+            self._next_check_at += min(PAUSE_FACTOR * (now - began), CHECK_SECONDS_MAX)
 
     async def _find_successor(self, probing: Probing, began: float) -> Other | None:
         """The first other gateway that answered, if this one is silent."""

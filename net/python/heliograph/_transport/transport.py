@@ -21,6 +21,7 @@ from .._shared.runtime import Body, OnStream, Request, Response, Runtime
 from .affinity import CLUSTER_HEADER
 from .departure import SLOW_HEADER
 from .gateways import Gateway, Gateways
+from .isolation import Candidate, ReadinessProbing
 from .keys import Keys, cluster_context, public_context
 from .liveness import CHECK_SECONDS_MAX, Other, Probing, some_of, spawn
 from .lookup import RETRY_SECONDS
@@ -56,6 +57,12 @@ class _Call(NamedTuple):
     headers: Mapping[str, str] | None = None
     body: Body | None = None
     on_stream: OnStream | None = None
+
+
+class _ProbeReply(NamedTuple):
+    status: int
+    cluster: str | None
+    text: bytes
 
 
 @final
@@ -410,8 +417,11 @@ class Transport:
 
     def _on_quiet(self, gateway: Gateway, since: float) -> None:
         gateways = self._gateways
-        others = [Other(partial(self._probe, other), partial(gateways.replace, gateway, other)) for other in gateways.others_than(gateway)]
+        moves = {other: partial(gateways.replace, gateway, other) for other in gateways.others_than(gateway)}
+        others = [Other(partial(self._probe, other), move) for other, move in moves.items()]
         gateway.liveness.on_quiet(since, Probing(self.runtime, partial(self._probe, gateway), others))
+        candidates = [Candidate(partial(self._is_ready, other), move) for other, move in moves.items()]
+        gateway.isolation.on_quiet(since, ReadinessProbing(self.runtime, partial(self._cluster_if_unready, gateway), candidates))
 
     def _on_slow(self, slow: Gateway) -> None:
         """Probes others in the background. Without the cluster's id, a foreign one would pass."""
@@ -427,18 +437,27 @@ class Transport:
 
     async def _probe(self, gateway: Gateway) -> bool:
         """Whether it answers. A refusal counts, since a proxy may not pass this path on."""
-        return await self._text_of(gateway, "/livez") is not None
+        return await self._send_probe(gateway, "/livez") is not None
 
-    async def _is_ready(self, gateway: Gateway) -> bool:
-        if await self._text_of(gateway, "/readyz?strict=true") != b"ready\n":
+    async def _cluster_if_unready(self, gateway: Gateway) -> str | None:
+        """The probe is not strict, since a slow node still serves. A client that has no cluster yet goes by the gateway's."""
+        reply = await self._send_probe(gateway, "/readyz")
+        if reply is None or reply.status != 503:
+            return None
+        return self._gateways.affinity.cluster or reply.cluster
+
+    async def _is_ready(self, gateway: Gateway, cluster: str | None = None) -> bool:
+        """Whether it is fit to serve, and belongs to `cluster`: by default the client's."""
+        reply = await self._send_probe(gateway, "/readyz?strict=true")
+        if reply is None or reply.text != b"ready\n":
             return False
         with contextlib.suppress(HeliographError, RuntimeError):
-            if cluster := self._gateways.affinity.cluster:
+            if cluster := cluster or self._gateways.affinity.cluster:
                 await self.hurried(CHECK_SECONDS_MAX)._check(gateway, cluster)
             return True
         return False
 
-    async def _text_of(self, gateway: Gateway, path: str) -> bytes | None:
+    async def _send_probe(self, gateway: Gateway, path: str) -> _ProbeReply | None:
         """The answer to a probe; none if the gateway was not reached."""
         if gateway.is_unresolved:
             return None
@@ -448,7 +467,7 @@ class Transport:
             text = await response.piece(_TEXT_PIECE_BYTES, CHECK_SECONDS_MAX)
             if response.status not in _UNREACHED:
                 gateway.liveness.on_heard()
-                return text
+                return _ProbeReply(response.status, _cluster_id(response.headers.get(CLUSTER_HEADER)), text)
         return None
 
     def _headers(self, gateway: Gateway, call: _Call, cluster: str | None) -> dict[str, str]:

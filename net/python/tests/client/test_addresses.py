@@ -1,7 +1,8 @@
-"""Both clients stay with their cluster, and leave slow nodes. Most of these scenarios are shared with other clients."""
+"""Both clients stay with their cluster, and leave slow and isolated nodes. Most of these scenarios are shared with other clients."""
 
 import pytest
 from clients.addresses import *  # noqa: F403
+from clients.isolated_nodes import *  # noqa: F403
 from clients.slow_nodes import *  # noqa: F403
 from clients.stage import SHORT_PATIENCE
 from harness.checks import equal, until
