@@ -17,6 +17,12 @@ def test_send_takes_every_kind_of_source_whole(context):
     assert [image.read() for image in context.helio.waiting(context.name)] == [path.read_bytes()] * len(receipts)
 
 
+def test_send_to_the_native_port_names_the_http_port(context):
+    for scheme in "http", "https":
+        user = User(context, "send", addresses=[f"{scheme}://{context.cluster.nodes}"], patience=0, path=context.image_file(100))
+        user.fails(0, "needs its HTTP port")
+
+
 def test_send_of_a_large_image_arrives_once(context):
     path = context.image_file(3_000_001)
     receipts = [User(context, "send", path=path, key=context.name).result() for _ in range(2)]

@@ -29,6 +29,8 @@ const UNREACHED = [502, 504];
 const CLEARED_MS = 1000;
 /** For learning the cluster's id in the background. Short, since Node.js does not exit meanwhile. */
 const LEARN_MS_MAX = 3000;
+/** The default port of the native protocol, which `helio` uses. It hangs up on HTTP. */
+const NATIVE_PORT = 7400;
 const TIMED_OUT = "timed out";
 const CHECK = "check the address, and any proxy in between";
 
@@ -558,7 +560,11 @@ function unreachable({ address, ip }: Gateway, error: unknown, isSilent: boolean
     return new UntrustedError(0, `the certificate of ${address} is not trusted (${why}): ${remedy}`);
   }
   const Kind = isSilent ? SilenceError : Object(reason(error)).syscall === "connect" ? UnconnectedError : HeliographError;
-  return new Kind(0, `${address} does not answer (${why}): is the node running?`);
+  let remedy = "is the node running?";
+  if (address.endsWith(`:${NATIVE_PORT}`)) {
+    remedy = `${NATIVE_PORT} may be the node's native port, but this module needs its HTTP port, 7480 by default`;
+  }
+  return new Kind(0, `${address} does not answer (${why}): ${remedy}`);
 }
 
 /** The title of a page, or the start of a text. */

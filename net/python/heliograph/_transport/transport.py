@@ -46,6 +46,8 @@ _BROKEN = (OSError, http.client.HTTPException)
 _UNCONNECTED = (errno.ECONNREFUSED, errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 #: A gateway that has shown its cluster after a refusal is not asked again for so long.
 _CLEARED_SECONDS = 1.0
+#: The default port of the native protocol, which `helio` uses. It hangs up on HTTP.
+_NATIVE_PORT = 7400
 _CLUSTER_ID = re.compile(r"[0-9a-f]{32}")
 
 
@@ -583,7 +585,10 @@ def _unreachable(gateway: Gateway, error: BaseException) -> HeliographError:
     if isinstance(error, ssl.SSLCertVerificationError):
         remedy = "pass a key file of this cluster as `key_file`, or use the host that the certificate names"
         return UntrustedError(0, f"the certificate of {gateway.address} is not trusted ({where}{error.verify_message}): {remedy}")
-    return HeliographError(0, f"{gateway.address} does not answer ({where}{error}): is the node running?")
+    remedy = "is the node running?"
+    if gateway.origin.port == _NATIVE_PORT:
+        remedy = f"{_NATIVE_PORT} may be the node's native port, but this module needs its HTTP port, 7480 by default"
+    return HeliographError(0, f"{gateway.address} does not answer ({where}{error}): {remedy}")
 
 
 def _gist(body: bytes) -> str:
