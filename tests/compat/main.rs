@@ -161,9 +161,17 @@ mod stored {
         jobs_of_0_4_0_are_finished: "e34648de/jobs";
         archive_of_0_5_0_keeps_its_stages_and_erasures: "faaa16c1/unpack", "faaa16c1/stored";
         jobs_of_0_5_0_are_finished: "faaa16c1/unpack", "faaa16c1/jobs";
-        cluster_and_archive_of_0_6_0_continue: "5adb3b5a/unpack", "5adb3b5a/stored";
         jobs_of_0_6_0_are_finished: "5adb3b5a/unpack", "5adb3b5a/jobs";
         definitions_of_0_6_0_rebuild_a_cluster: "5adb3b5a/unpack", "5adb3b5a/rebuild";
+    }
+
+    /// The steps compare the cluster with its export. With more memory than the machine that wrote it had, the nodes
+    /// would raise the default limit of an inbox.
+    #[test]
+    fn cluster_and_archive_of_0_6_0_continue() {
+        let mut site = crate::site_after(&["5adb3b5a/unpack"]);
+        site.run("= NODE ${NODE} --machine-memory-bytes 8G");
+        site.run(&crate::read_steps("5adb3b5a/stored"));
     }
 }
 
