@@ -17,6 +17,10 @@ use serde_json::Value;
 
 use crate::fixture::{Fixture, HELIO, TIMEOUT, dated_key, ensure, ensure_refused, eventually, folder, text};
 
+/// Twice the time for which others remember a clock that was ahead. With a second one, that would be a majority. Nothing
+/// shows from outside when it is forgotten.
+const CLOCK_MEMORY: Duration = Duration::from_secs(3);
+
 /// A cluster whose nodes have gateways, and clocks that can be shifted.
 struct Site {
     fixture: Fixture,
@@ -31,7 +35,6 @@ pub fn run(_: bool) -> Result<String, Problem> {
     }
     let mut site = Site::new()?;
     site.make_keys()?;
-    // The directions alternate: the others remember a clock for a moment, and two that are ahead would be a majority.
     for (leads, days) in [(false, 120), (true, -5), (true, 120), (false, -5)] {
         let leader = site.fixture.cluster.wait_ready(TIMEOUT)?.0;
         let victim = if leads { leader } else { leader % 3 + 1 };
@@ -41,10 +44,15 @@ pub fn run(_: bool) -> Result<String, Problem> {
         if !leads {
             // A node does not start before its own key is valid. The others make new TLS connections to it.
             site.restart(if days > 0 { victim } else { victim % 3 + 1 })?;
-            site.check_entrances(victim)?;
+            // Until it has learnt the majority's time, it judges certificates by its own clock.
             site.await_status(victim, days)?;
+            eventually(|| site.check_native(victim))?;
+            site.check_entrances(victim)?;
         }
         fs::remove_file(site.clocks.path().join(victim.to_string())).map_err(problem("correct a clock"))?;
+        if days > 0 {
+            std::thread::sleep(CLOCK_MEMORY);
+        }
     }
     eventually(|| site.wrong_clocks().and_then(|found| ensure(found.is_empty(), || format!("{found:?}"))))?;
     Ok("the majority's clocks decide when keys expire".to_owned())
