@@ -133,6 +133,25 @@ fn messages_arrive_in_order_and_name_their_sender() {
     });
 }
 
+/// A backlog must wait before this queue, where senders take turns, and must learn when to go on.
+#[test]
+fn queue_to_a_holder_takes_one_chunk_and_says_when_it_has_room() {
+    run(async {
+        let taker = Taker::start(loopback(), LANE_CREDIT_BYTES, |_| None);
+        let (peers, events) = peers(taker.address());
+        let bytes = payload(CHUNK_BYTES_MAX, 5);
+        let first = body(&bytes).await;
+        assert!(!peers.is_full(there(), Lane::Store));
+        peers.send(there(), Lane::Store, &chunk(0, &bytes), Some(first)).unwrap();
+        assert!(peers.is_full(there(), Lane::Store));
+        until(|| events.borrow().contains(&PeerEvent::Writable { to: there(), lane: Lane::Store })).await;
+        assert!(!peers.is_full(there(), Lane::Store));
+        until(|| taker.count() == 1).await;
+        peers.stop().await;
+        taker.stop().await;
+    });
+}
+
 #[test]
 fn sender_waits_for_credit_and_then_goes_on() {
     const WINDOW: usize = 3;
