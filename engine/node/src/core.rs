@@ -162,7 +162,9 @@ pub(crate) struct Core {
     pub(crate) group: Option<GroupFiles>,
 
     pub(crate) shares: ClientShares,
-    pub(crate) intake: Rc<CoreIntake>,
+    pub(crate) intake: Arc<CoreIntake>,
+    /// On core 0 of a node with a gateway.
+    pub(crate) gateway_intake: Option<Arc<CoreIntake>>,
     pub(crate) slow_chunks: SlowChunks,
     /// With keys, all connections are encrypted.
     pub(crate) keys: Option<TlsKeys>,

@@ -40,6 +40,8 @@ mod setup;
 mod stop;
 mod storage;
 
+pub use transport::{CoreIntake, IntakeShare, shrink_initial_windows};
+
 pub use clients::handover::Handover;
 pub use config::{ConfigError, FlushChoice, MemberConfig, NodeConfig};
 pub use error::{Advice, NodeError, NodeErrorKind};

@@ -310,7 +310,8 @@ fn start_cores(
     let meter = NodeMeter::new(cores, dir.view());
     let new_files = FileCreations::new(dir.view().drives().map(|(drive, _)| drive));
     let connections = connections(config, dir)?;
-    let intake = NodeIntake::new(dir.view().cores());
+    let intake =
+        listeners.handover.as_ref().map_or_else(NodeIntake::default, |handover| handover.intake.node().clone());
     let client_counts = ConnectionCounts::new(connections_per_client(config, connections.clients));
     let own_cpus = config.pinned_cpus();
     let other_cpus =

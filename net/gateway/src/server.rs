@@ -12,6 +12,7 @@ mod connection_limiter;
 pub mod guard;
 pub mod https;
 pub mod identity;
+pub mod intake;
 pub mod probes;
 mod request;
 pub mod slow_mark;
@@ -115,7 +116,7 @@ impl HttpServer {
     }
 
     async fn serve(&self, connection: &Arc<HttpConnection>, arrival: ConnectionInfo) -> io::Result<()> {
-        let mut socket = TimedSocket::new(connection.clone());
+        let mut socket = TimedSocket::new(connection.clone()).with_share(intake::share_for(connection.stream()));
         let Some(first) = socket.peek().await? else { return Ok(()) };
         let outcome = match &self.tls {
             // Boxed, or plain connections would take as much memory.

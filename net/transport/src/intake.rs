@@ -8,15 +8,17 @@
 //! A connection that waits is not read, so TCP's flow control stops its sender, whatever protocol version that speaks.
 //! A grant is an allowance that never expires: a slow sender uses it at its own pace, and nobody waits for that.
 //!
+//! The gateway of the node's process takes part like a further core, from its own threads. Core 0 steps for it.
+//!
 //! Without a limit, a read only adds to a counter of its core. Connections that have sent no body are never limited.
 
 mod rate_control;
 
-use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
-use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use proto::ids::CoreId;
@@ -27,6 +29,9 @@ use crate::limits::{
     INTAKE_BURST, INTAKE_COUNT_INTERVAL, INTAKE_REQUEST_BYTES_MAX, INTAKE_SAMPLE_INTERVAL, INTAKE_SENDER_BYTES,
     INTAKE_SENDERS_MIN, TLS_RECORD_BYTES,
 };
+
+/// The gateway's place among the cores.
+const GATEWAY: CoreId = CoreId(u16::MAX);
 
 /// The limit of one node, which its cores share.
 #[derive(Clone)]
@@ -42,19 +47,22 @@ struct NodeState {
     from_nodes: u64,
     /// Whether the limit has kept a request waiting since `sampled_at`.
     is_binding: bool,
-    cores: Vec<CoreSlot>,
+    cores: HashMap<CoreId, CoreSlot>,
 }
 
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct CoreSlot {
     senders: usize,
+    /// When the present period of counting senders ends, and how many the last one had.
+    period_end: Option<Instant>,
+    senders_before: usize,
     /// Bytes for the core's connections, by their numbers. The core takes them with its next step.
     grants: HashMap<u64, u64>,
 }
 
-impl NodeIntake {
-    /// For a node with so many cores. It begins without a limit.
-    pub fn new(cores: u16) -> NodeIntake {
+/// It begins without a limit.
+impl Default for NodeIntake {
+    fn default() -> NodeIntake {
         let now = Instant::now();
         NodeIntake(Arc::new(Mutex::new(NodeState {
             control: RateControl::default(),
@@ -64,10 +72,12 @@ impl NodeIntake {
             from_clients: 0,
             from_nodes: 0,
             is_binding: false,
-            cores: vec![CoreSlot::default(); cores.into()],
+            cores: HashMap::new(),
         })))
     }
+}
 
+impl NodeIntake {
     fn lock(&self) -> MutexGuard<'_, NodeState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -75,7 +85,7 @@ impl NodeIntake {
 
 impl NodeState {
     fn sample(&mut self, now: Instant, measure_delay: impl FnOnce() -> Option<Duration>) {
-        let senders = self.cores.iter().map(|core| core.senders).sum::<usize>().max(self.queue.len());
+        let senders = self.cores.values().map(|core| core.senders).sum::<usize>().max(self.queue.len());
         let was_limited = self.control.rate().is_some();
         let sample = IntakeSample {
             elapsed: now - std::mem::replace(&mut self.sampled_at, now),
@@ -100,32 +110,26 @@ impl NodeState {
             self.served_at = now;
         }
         self.queue.serve(budget, |(core, number), bytes| {
-            *self.cores[usize::from(core.0)].grants.entry(number).or_default() += bytes;
+            *self.cores.entry(core).or_default().grants.entry(number).or_default() += bytes;
         });
         self.is_binding |= self.queue.len() > 0;
     }
 }
 
-/// One core's part of a `NodeIntake`.
+/// One core's part of a `NodeIntake`, or the gateway's.
 pub struct CoreIntake {
     node: NodeIntake,
     core: CoreId,
-    is_limited: Cell<bool>,
+    is_limited: AtomicBool,
     /// Bytes since the last step.
-    from_clients: Cell<u64>,
-    from_nodes: Cell<u64>,
-    senders: Cell<SenderCount>,
-    next_number: Cell<u64>,
+    from_clients: AtomicU64,
+    from_nodes: AtomicU64,
+    /// The connections that upload are counted in periods of `INTAKE_COUNT_INTERVAL`. This numbers them, from 1.
+    period: AtomicU64,
+    senders: AtomicUsize,
+    next_number: AtomicU64,
     /// The connections that have asked for bytes, until they close.
-    accounts: RefCell<HashMap<u64, Account>>,
-}
-
-/// Counts the connections that upload, in periods of `INTAKE_COUNT_INTERVAL`.
-#[derive(Clone, Copy)]
-struct SenderCount {
-    period_began: Instant,
-    present: usize,
-    previous: usize,
+    accounts: Mutex<HashMap<u64, Account>>,
 }
 
 #[derive(Default)]
@@ -140,34 +144,45 @@ struct Account {
 }
 
 impl CoreIntake {
-    /// Call it on the core's own thread.
-    pub fn new(node: NodeIntake, core: CoreId) -> Rc<CoreIntake> {
-        Rc::new(CoreIntake {
+    /// The part of one core.
+    pub fn new(node: NodeIntake, core: CoreId) -> Arc<CoreIntake> {
+        Arc::new(CoreIntake {
             node,
             core,
-            is_limited: Cell::new(false),
-            from_clients: Cell::new(0),
-            from_nodes: Cell::new(0),
-            senders: Cell::new(SenderCount { period_began: Instant::now(), present: 0, previous: 0 }),
-            next_number: Cell::new(0),
-            accounts: RefCell::default(),
+            is_limited: AtomicBool::new(false),
+            from_clients: AtomicU64::new(0),
+            from_nodes: AtomicU64::new(0),
+            period: AtomicU64::new(1),
+            senders: AtomicUsize::new(0),
+            next_number: AtomicU64::new(0),
+            accounts: Mutex::default(),
         })
     }
 
+    /// The gateway's part of a new intake. The gateway starts before the cores.
+    pub fn for_gateway() -> Arc<CoreIntake> {
+        CoreIntake::new(NodeIntake::default(), GATEWAY)
+    }
+
+    /// What it is a part of.
+    pub fn node(&self) -> &NodeIntake {
+        &self.node
+    }
+
     /// The share of a new connection. See `FrameReader::with_intake`.
-    pub fn share(self: &Rc<CoreIntake>) -> IntakeShare {
-        let number = self.next_number.replace(self.next_number.get() + 1);
-        IntakeShare { core: Rc::clone(self), number, is_uploader: false, period_began: None, period_bytes: 0 }
+    pub fn share(self: &Arc<CoreIntake>) -> IntakeShare {
+        let number = self.next_number.fetch_add(1, Relaxed);
+        IntakeShare { core: Arc::clone(self), number, is_uploader: false, period: 0, period_bytes: 0 }
     }
 
     /// Counts bytes that other nodes have sent to this core.
     pub fn on_received_from_nodes(&self, bytes: u64) {
-        self.from_nodes.update(|sum| sum + bytes);
+        self.from_nodes.fetch_add(bytes, Relaxed);
     }
 
     /// Whether uploads were limited at the last step.
     pub fn is_limited(&self) -> bool {
-        self.is_limited.get()
+        self.is_limited.load(Relaxed)
     }
 
     /// Whether uploads overflow the queue of the node's port, and the limit has not taken effect yet.
@@ -185,20 +200,19 @@ impl CoreIntake {
     /// `INTAKE_STEP_INTERVAL` while `is_limited`. Only core 0 measures, with `Peers::queueing_delay`.
     pub fn step(&self, measure_delay: impl FnOnce() -> Option<Duration>) {
         let now = Instant::now();
-        let senders = self.count_senders(now);
         let mut node = self.node.lock();
-        node.from_clients += self.from_clients.take();
-        node.from_nodes += self.from_nodes.take();
-        node.cores[usize::from(self.core.0)].senders = senders;
+        node.from_clients += self.from_clients.swap(0, Relaxed);
+        node.from_nodes += self.from_nodes.swap(0, Relaxed);
+        self.count_senders(node.cores.entry(self.core).or_default(), now);
         if self.core == CoreId(0) && now >= node.sampled_at + INTAKE_SAMPLE_INTERVAL {
             node.sample(now, measure_delay);
         }
         node.serve(now);
-        self.is_limited.set(node.control.rate().is_some());
-        let grants = std::mem::take(&mut node.cores[usize::from(self.core.0)].grants);
+        self.is_limited.store(node.control.rate().is_some(), Relaxed);
+        let grants = std::mem::take(&mut node.cores.entry(self.core).or_default().grants);
         drop(node);
         for (number, bytes) in grants {
-            let reader = self.accounts.borrow_mut().get_mut(&number).and_then(|account| {
+            let reader = self.accounts().get_mut(&number).and_then(|account| {
                 account.allowance += bytes;
                 account.requested -= bytes;
                 account.reader.take()
@@ -209,23 +223,34 @@ impl CoreIntake {
         }
     }
 
-    fn count_senders(&self, now: Instant) -> usize {
-        let mut count = self.senders.get();
-        if now >= count.period_began + INTAKE_COUNT_INTERVAL {
-            count = SenderCount { period_began: now, present: 0, previous: count.present };
-            self.senders.set(count);
+    fn count_senders(&self, slot: &mut CoreSlot, now: Instant) {
+        if now >= *slot.period_end.get_or_insert(now + INTAKE_COUNT_INTERVAL) {
+            slot.period_end = Some(now + INTAKE_COUNT_INTERVAL);
+            slot.senders_before = self.senders.swap(0, Relaxed);
+            self.period.fetch_add(1, Relaxed);
         }
-        count.present.max(count.previous)
+        slot.senders = self.senders.load(Relaxed).max(slot.senders_before);
+    }
+
+    /// Never take it while the node's lock is held.
+    fn accounts(&self) -> MutexGuard<'_, HashMap<u64, Account>> {
+        self.accounts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for CoreIntake {
+    fn drop(&mut self) {
+        self.node.lock().cores.remove(&self.core);
     }
 }
 
 /// One connection's part of a `NodeIntake`.
 pub struct IntakeShare {
-    core: Rc<CoreIntake>,
+    core: Arc<CoreIntake>,
     number: u64,
     is_uploader: bool,
     /// The core's period in which it last read, and what it read then.
-    period_began: Option<Instant>,
+    period: u64,
     period_bytes: u64,
 }
 
@@ -240,12 +265,24 @@ impl IntakeShare {
         if !self.is_limited() {
             return u64::MAX;
         }
-        self.core.accounts.borrow().get(&self.number).map_or(0, |account| account.allowance)
+        self.core.accounts().get(&self.number).map_or(0, |account| account.allowance)
+    }
+
+    /// How many bytes it may take from the socket now, while it lacks `body_bytes` of a body. For a protocol in which
+    /// only bodies are limited.
+    pub fn poll_allowance(&mut self, context: &Context<'_>, body_bytes: usize) -> Poll<u64> {
+        self.is_uploader = body_bytes > 0;
+        let allowance = self.allowance();
+        if allowance > 0 {
+            return Poll::Ready(allowance);
+        }
+        self.request(context, body_bytes);
+        Poll::Pending
     }
 
     /// Its allowance is used up, and it lacks `body_bytes` of a body. The task is woken when it gets more.
     pub(crate) fn request(&self, context: &Context<'_>, body_bytes: usize) {
-        let mut accounts = self.core.accounts.borrow_mut();
+        let mut accounts = self.core.accounts();
         let account = accounts.entry(self.number).or_default();
         account.reader = Some(context.waker().clone());
         if account.requested == 0 {
@@ -257,20 +294,21 @@ impl IntakeShare {
     }
 
     /// It has taken `bytes` from the socket, at most its `allowance`.
-    pub(crate) fn on_received(&mut self, bytes: u64) {
-        self.core.from_clients.update(|sum| sum + bytes);
-        let count = self.core.senders.get();
-        if self.period_began.replace(count.period_began) != Some(count.period_began) {
+    pub fn on_received(&mut self, bytes: u64) {
+        self.core.from_clients.fetch_add(bytes, Relaxed);
+        let period = self.core.period.load(Relaxed);
+        if std::mem::replace(&mut self.period, period) != period {
             self.period_bytes = 0;
         }
         if self.period_bytes < INTAKE_SENDER_BYTES && self.period_bytes + bytes >= INTAKE_SENDER_BYTES {
-            self.core.senders.set(SenderCount { present: count.present + 1, ..count });
+            self.core.senders.fetch_add(1, Relaxed);
         }
         self.period_bytes += bytes;
         if self.is_limited()
-            && let Some(account) = self.core.accounts.borrow_mut().get_mut(&self.number)
+            && let Some(account) = self.core.accounts().get_mut(&self.number)
         {
-            account.allowance -= bytes;
+            // The limit may have begun during the read.
+            account.allowance = account.allowance.saturating_sub(bytes);
         }
     }
 
@@ -281,7 +319,7 @@ impl IntakeShare {
 
 impl Drop for IntakeShare {
     fn drop(&mut self) {
-        if let Some(account) = self.core.accounts.borrow_mut().remove(&self.number) {
+        if let Some(account) = self.core.accounts().remove(&self.number) {
             self.core.node.lock().queue.cancel((self.core.core, self.number), account.tag);
         }
     }

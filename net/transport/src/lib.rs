@@ -47,7 +47,7 @@ pub use handshake::{ExpectedPeer, TlsConfigs, TlsKeys};
 pub use incoming::{IncomingMessage, IncomingPeer, WelcomeError};
 pub use intake::{CoreIntake, IntakeShare, NodeIntake};
 pub use limits::SendQueueLimits;
-pub use listener::{AcceptedConnection, BoundPort, ListenError, Listener};
+pub use listener::{AcceptedConnection, BoundPort, ListenError, Listener, shrink_initial_windows};
 pub use mesh::{MeshEndpoint, MeshError, mesh};
 pub use path_meter::PathSample;
 pub use peers::{PeerEvent, PeerIdentity, PeerStats, Peers};

@@ -96,14 +96,9 @@ impl BoundPort {
         Ok(BoundPort { listener, address })
     }
 
-    /// Lets connections begin with a small receive window. No limit on reading stops what a window permits, and with the
-    /// usual size, a hundred new senders would overflow a slow port for many seconds.
+    /// See `shrink_initial_windows`.
     pub fn with_small_initial_windows(self) -> BoundPort {
-        if !self.address.ip().is_loopback()
-            && let Err(error) = set_initial_receive_buffer(&self.listener, INITIAL_RECEIVE_BUFFER_BYTES)
-        {
-            tracing::debug!(%error, "connections begin with the usual receive window");
-        }
+        shrink_initial_windows(&self.listener);
         self
     }
 
@@ -137,6 +132,16 @@ impl BoundPort {
             tasks: TaskSet::new(),
             last_warning: Cell::default(),
         })
+    }
+}
+
+/// Lets connections from other machines begin with a small receive window. No limit on reading stops what a window
+/// permits, and with the usual size, a hundred new senders would overflow a slow port for many seconds.
+pub fn shrink_initial_windows(listener: &TcpListener) {
+    if listener.local_addr().is_ok_and(|address| !address.ip().is_loopback())
+        && let Err(error) = set_initial_receive_buffer(listener, INITIAL_RECEIVE_BUFFER_BYTES)
+    {
+        tracing::debug!(%error, "connections begin with the usual receive window");
     }
 }
 

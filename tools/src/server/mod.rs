@@ -2,6 +2,7 @@
 
 pub mod disks;
 pub mod gateways;
+mod intake;
 pub mod listeners;
 pub mod metrics;
 mod owners;

@@ -6,7 +6,7 @@ use disk::DataDir;
 use node::config::Flags;
 use node::{NodeConfig, NodeError, NodeErrorKind, StopHandle};
 
-use crate::server::{gateways, owners, readiness};
+use crate::server::{gateways, intake, owners, readiness};
 use crate::terminal::exit::{Cause, Failure, with_salvage_remedy};
 
 /// The checked configuration of a node. Flags override the file.
@@ -30,6 +30,7 @@ pub fn run(config: NodeConfig, stop: StopHandle) -> Result<(), Failure> {
         magic: gateway::RELAY_MARK,
         take: http.handover_sink(),
         traffic: gateway::take_traffic,
+        intake: intake::limit_gateway(),
     });
     readiness::notify_when_ready(&config);
     let Err(error) = node::run_with_handover(config, stop, handover) else { return Ok(()) };

@@ -15,7 +15,7 @@ use std::net::TcpStream;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use transport::{AcceptedConnection, SocketTraffic, sleep};
+use transport::{AcceptedConnection, CoreIntake, SocketTraffic, sleep};
 
 use logic::io::events::Input;
 use logic::io::limits::REPORT_INTERVAL;
@@ -35,6 +35,8 @@ pub struct Handover {
     /// Returns the bytes that the recipient has received and sent on these sockets since the last call. They count as
     /// traffic of this node's port.
     pub traffic: fn() -> (u64, u64),
+    /// The recipient's part of the limit on all uploads.
+    pub intake: Arc<CoreIntake>,
 }
 
 /// Keeps logic informed of `Handover::traffic`.

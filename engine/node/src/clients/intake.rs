@@ -72,4 +72,7 @@ impl BeginGate {
 
 fn step(core: &Core) {
     core.intake.step(|| core.peers.queueing_delay());
+    if let Some(gateway) = &core.gateway_intake {
+        gateway.step(|| None);
+    }
 }

@@ -216,6 +216,7 @@ pub(crate) async fn run_core(start: CoreStart) {
 
         shares,
         intake: CoreIntake::new(intake, me.core),
+        gateway_intake: listeners.as_ref().and_then(|listeners| Some(listeners.handover.as_ref()?.intake.clone())),
         slow_chunks: SlowChunks::new(client_percent),
         keys,
         connections: TaskSet::new(),

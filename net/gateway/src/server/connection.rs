@@ -2,11 +2,13 @@
 //!
 //! A read or write fails once it has waited for `idle_timeout` while no byte moved in either direction. That lies below TLS and HTTP, so it
 //! bounds handshakes, headers, bodies, unread answers and idle connections alike, and never ends a slow client that makes progress.
+//! The time in which an upload waits for its turn (`intake`) does not count.
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::Shutdown;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -17,6 +19,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
+use super::intake::UploadShare;
 use super::traffic::{count_received, count_sent};
 use crate::shared::hangup::Hangup;
 use crate::shared::limits::{EVICT_IDLE_AFTER, EVICT_STALLED_AFTER, LINGER_BYTES_MAX, UNSENT_BYTES};
@@ -29,6 +32,8 @@ pub struct HttpConnection {
     /// Whether the last response is a stream of server-sent events.
     has_events: watch::Sender<bool>,
     evicted: Notify,
+    /// What the present request's body still lacks.
+    body_bytes: AtomicUsize,
     pub hangup: Hangup,
 }
 
@@ -48,6 +53,7 @@ struct ClientWaits {
 pub struct TimedSocket {
     connection: Arc<HttpConnection>,
     timer: Pin<Box<Sleep>>,
+    share: Option<Box<dyn UploadShare>>,
 }
 
 impl HttpConnection {
@@ -63,6 +69,7 @@ impl HttpConnection {
             waits,
             has_events: watch::Sender::new(false),
             evicted: Notify::new(),
+            body_bytes: AtomicUsize::new(0),
             hangup: Hangup::default(),
         }
     }
@@ -72,9 +79,19 @@ impl HttpConnection {
         *self.waits() = ClientWaits { is_handling: true, ..ClientWaits::default() };
     }
 
+    /// Its body lacks so many bytes.
+    pub fn expect_body(&self, bytes: usize) {
+        self.body_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    pub fn stream(&self) -> &TcpStream {
+        &self.stream
+    }
+
     /// The head of its answer is ready.
     pub fn on_response(&self, has_events: bool) {
         self.waits().is_handling = false;
+        self.expect_body(0);
         if self.has_events.send_replace(has_events) != has_events {
             // Events are too few to block a write. Only the kernel notices that nobody acknowledges them.
             let user_timeout = if has_events { Some(self.idle_timeout) } else { None };
@@ -136,7 +153,22 @@ impl HttpConnection {
 
 impl TimedSocket {
     pub fn new(connection: Arc<HttpConnection>) -> TimedSocket {
-        TimedSocket { timer: Box::pin(sleep(connection.idle_timeout)), connection }
+        TimedSocket { timer: Box::pin(sleep(connection.idle_timeout)), connection, share: None }
+    }
+
+    /// Lets bodies take turns with the node's other uploads.
+    pub fn with_share(self, share: Option<Box<dyn UploadShare>>) -> TimedSocket {
+        TimedSocket { share, ..self }
+    }
+
+    /// How many bytes may be read now.
+    fn poll_allowance(&mut self, cx: &Context<'_>) -> Poll<usize> {
+        let Some(share) = &mut self.share else { return Poll::Ready(usize::MAX) };
+        let allowance = share.poll_allowance(cx, self.connection.body_bytes.load(Ordering::Relaxed));
+        if allowance.is_pending() {
+            self.connection.waits().read = None;
+        }
+        allowance.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
     }
 
     /// The next byte, which stays unread; `None` at the end.
@@ -187,9 +219,15 @@ impl TimedSocket {
 
 impl AsyncRead for TimedSocket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let allowance = ready!(self.poll_allowance(cx));
         let stream = &self.connection.stream;
-        let read = attempt(|| stream.poll_read_ready(cx), || stream.try_read_buf(into).map(count_received));
-        self.watch(cx, Interest::READABLE, read)
+        let read = attempt(|| stream.poll_read_ready(cx), || read_upto(stream, into, allowance));
+        let bytes = ready!(self.watch(cx, Interest::READABLE, read))?;
+        count_received(bytes);
+        if let Some(share) = &mut self.share {
+            share.on_received(bytes as u64);
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -224,6 +262,13 @@ impl AsyncWrite for TimedSocket {
     }
 }
 
+fn read_upto(stream: &TcpStream, into: &mut ReadBuf<'_>, bytes_max: usize) -> io::Result<usize> {
+    if bytes_max >= into.remaining() {
+        return stream.try_read_buf(into);
+    }
+    stream.try_read(into.initialize_unfilled_to(bytes_max)).inspect(|bytes| into.advance(*bytes))
+}
+
 /// Runs a non-blocking call each time the socket reports readiness, until it no longer returns `WouldBlock`.
 fn attempt<T>(
     mut poll_ready: impl FnMut() -> Poll<io::Result<()>>,
@@ -235,5 +280,56 @@ fn attempt<T>(
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             outcome => return Poll::Ready(outcome),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicU64;
+
+    use tokio::io::AsyncWriteExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Bodies may read what the test has granted.
+    struct Granted(Arc<AtomicU64>);
+
+    impl UploadShare for Granted {
+        fn poll_allowance(&mut self, _: &Context<'_>, body_bytes: usize) -> Poll<u64> {
+            match self.0.load(Ordering::Relaxed) {
+                _ if body_bytes == 0 => Poll::Ready(u64::MAX),
+                0 => Poll::Pending,
+                bytes => Poll::Ready(bytes),
+            }
+        }
+
+        fn on_received(&mut self, bytes: u64) {
+            self.0.store(self.0.load(Ordering::Relaxed).saturating_sub(bytes), Ordering::Relaxed);
+        }
+    }
+
+    #[test]
+    fn body_reads_only_its_allowance_and_waiting_is_not_held_against_the_client() -> io::Result<()> {
+        const IDLE: Duration = Duration::from_millis(100);
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+            let listener = TcpListener::bind("127.0.0.1:0").await?;
+            let mut client = TcpStream::connect(listener.local_addr()?).await?;
+            let connection = Arc::new(HttpConnection::new(listener.accept().await?.0, IDLE));
+            let granted = Arc::new(AtomicU64::new(0));
+            let mut socket = TimedSocket::new(connection.clone()).with_share(Some(Box::new(Granted(granted.clone()))));
+            client.write_all(&[0; 3000]).await?;
+            connection.stream().readable().await?;
+            socket.read_exact(&mut [0; 1000]).await?;
+            connection.on_request();
+            connection.expect_body(2000);
+            assert!(timeout(3 * IDLE, socket.read(&mut [0; 2000])).await.is_err(), "it was not its turn");
+            assert_eq!(connection.evictable_at(), None);
+            granted.store(500, Ordering::Relaxed);
+            assert_eq!(socket.read(&mut [0; 2000]).await?, 500);
+            connection.on_response(false);
+            assert_eq!(socket.read(&mut [0; 2000]).await?, 1500);
+            Ok(())
+        })
     }
 }

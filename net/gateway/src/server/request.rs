@@ -47,10 +47,11 @@ pub struct Routers {
     pub as_s3: fn(Response) -> futures_lite::future::Boxed<Response>,
 }
 
-/// A body that tells whether it was read to its end.
+/// A body that tells whether it was read to its end, and tells its connection what it lacks.
 struct TrackedBody {
     body: Incoming,
     is_read: Arc<AtomicBool>,
+    connection: Arc<HttpConnection>,
 }
 
 /// Serves one request.
@@ -62,7 +63,9 @@ pub async fn handle(
 ) -> Result<Response, Infallible> {
     connection.on_request();
     let is_read = Arc::new(AtomicBool::new(request.body().is_end_stream()));
-    let mut request = request.map(|body| Body::new(TrackedBody { body, is_read: is_read.clone() }));
+    connection.expect_body(lacking_bytes(request.body()));
+    let tracked = |body| TrackedBody { body, is_read: is_read.clone(), connection: connection.clone() };
+    let mut request = request.map(|body| Body::new(tracked(body)));
     request.extensions_mut().insert(connection.hangup.clone());
     let speaks_tus = request.headers().contains_key(TUS_RESUMABLE);
     if info.is_relayed {
@@ -110,6 +113,11 @@ pub async fn handle(
     Ok(response)
 }
 
+/// As many as can be, if the body has no length.
+fn lacking_bytes(body: &Incoming) -> usize {
+    body.size_hint().exact().and_then(|bytes| bytes.try_into().ok()).unwrap_or(usize::MAX)
+}
+
 impl ConnectionInfo {
     /// Why this request is not served on such a connection.
     fn refusal(self, request: &Request<Body>) -> Option<Problem> {
@@ -136,9 +144,9 @@ impl HttpBody for TrackedBody {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        if frame.is_none() || self.body.is_end_stream() {
-            self.is_read.store(true, Ordering::Relaxed);
-        }
+        let is_read = frame.is_none() || self.body.is_end_stream();
+        self.is_read.store(is_read, Ordering::Relaxed);
+        self.connection.expect_body(if is_read { 0 } else { lacking_bytes(&self.body) });
         Poll::Ready(frame)
     }
 

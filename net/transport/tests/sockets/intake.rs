@@ -5,6 +5,8 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_lite::future::or;
@@ -25,7 +27,7 @@ struct Client {
 }
 
 impl Client {
-    fn new(intake: &Rc<CoreIntake>) -> Client {
+    fn new(intake: &Arc<CoreIntake>) -> Client {
         let (socket, accepted) = sockets();
         let peer = accepted.peer_addr().unwrap();
         let connection = TcpConnection::from_fd(OwnedFd::from(accepted), peer).unwrap();
@@ -41,8 +43,8 @@ impl Client {
 }
 
 /// A node with two cores that limits uploads. It grants nothing unless a test calls `step`.
-async fn limited_node() -> [Rc<CoreIntake>; 2] {
-    let node = NodeIntake::new(2);
+async fn limited_node() -> [Arc<CoreIntake>; 2] {
+    let node = NodeIntake::default();
     let cores = [0, 1].map(|core| CoreIntake::new(node.clone(), CoreId(core)));
     while !cores[1].is_limited() {
         // Neither core has enough senders by itself.
@@ -58,7 +60,7 @@ async fn limited_node() -> [Rc<CoreIntake>; 2] {
     cores
 }
 
-async fn keep_granting(cores: &[Rc<CoreIntake>; 2]) {
+async fn keep_granting(cores: &[Arc<CoreIntake>; 2]) {
     loop {
         sleep(INTAKE_STEP_INTERVAL).await;
         for core in cores {
@@ -116,6 +118,25 @@ fn sender_that_leaves_its_turn_unused_holds_up_nobody() {
             other.upload(5000).await;
         };
         or(or(stuck, later), keep_granting(&cores)).await;
+    });
+}
+
+#[test]
+fn gateway_takes_turns_with_the_cores_but_only_for_bodies() {
+    run(async {
+        let cores = limited_node().await;
+        let gateway = CoreIntake::new(cores[0].node().clone(), CoreId(2));
+        gateway.step(|| None);
+        let mut share = gateway.share();
+        let context = Context::from_waker(Waker::noop());
+        assert_eq!(share.poll_allowance(&context, 0), Poll::Ready(u64::MAX));
+        assert_eq!(share.poll_allowance(&context, 5000), Poll::Pending);
+        sleep(INTAKE_STEP_INTERVAL).await;
+        gateway.step(|| None);
+        let Poll::Ready(granted) = share.poll_allowance(&context, 5000) else { panic!("it was its turn") };
+        assert!(granted < 30_000, "{granted}");
+        share.on_received(granted);
+        assert_eq!(share.poll_allowance(&context, 5000), Poll::Pending);
     });
 }
 
