@@ -160,6 +160,7 @@ fn network_schedule(mutant: Mutant) -> Option<fn(&mut Run)> {
         Mutant::KeepLargePackets => |run| _ = run.node_is_half_broken(Defect::WrongMtu, false),
         Mutant::PortUnjudged => |run| _ = run.node_is_half_broken(Defect::SlowPort, false),
         Mutant::PortUncompared => |run| _ = run.node_is_half_broken(Defect::SlowFromStart, false),
+        Mutant::WithdrawWhileUploading => Run::image_behind_a_slow_upload_is_not_withdrawn,
         Mutant::LossUnjudged => Run::lossy_leader_is_avoided,
         Mutant::FarUnjudged => Run::far_leader_is_used_last,
         Mutant::BusyPortIsSlow => Run::full_port_is_not_slow,

@@ -140,3 +140,8 @@ fn lost_backlog_returns_at_once() {
 fn queued_images_are_not_abandoned() {
     run(1).queued_images_are_not_abandoned();
 }
+
+#[test]
+fn image_behind_a_slow_upload_is_not_withdrawn() {
+    run(1).image_behind_a_slow_upload_is_not_withdrawn();
+}

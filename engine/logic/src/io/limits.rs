@@ -146,6 +146,8 @@ pub const DISPLACED_MAX: usize = 16;
 pub const INTENT_TTL: Duration = REQUEST_RETRY.saturating_mul(5);
 /// An image that nobody asks for is refused after this long if later images of its session wait for it.
 pub const WITHDRAW_AFTER: Duration = Duration::from_secs(20);
+/// The same while the bytes of later images are still arriving.
+pub const WITHDRAW_AFTER_MAX: Duration = Duration::from_secs(600);
 /// Receivers whose home a core looks up at once after a change of the ring.
 pub const HOME_CHECKS_MAX: usize = 256;
 /// Client connections of one core.

@@ -134,6 +134,8 @@ mutants! {
     FlapsUnjudged = "flaps-unjudged",
     /// A node does not report that its packets get lost (P15).
     LossUnjudged = "loss-unjudged",
+    /// An image is refused for the later ones, although its repetition still queues behind their bytes (P9).
+    WithdrawWhileUploading = "withdraw-while-uploading",
     /// A node that is far from all others goes on leading and storing (P15).
     FarUnjudged = "far-unjudged",
     /// A node that has started says at once that it has caught up (P11).

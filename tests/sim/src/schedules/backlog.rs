@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
-use proto::ids::Term;
+use logic::io::limits::WITHDRAW_AFTER;
+use proto::client::{Begin, ClientRequest, CoreSelector};
+use proto::ids::{CoreAddress, CoreId, ImageId, Sequence, Term};
 
 use crate::environment::paths::NetworkPath;
 use crate::scenario::Run;
 use crate::users::transfers::SenderUser;
+use crate::users::transfers::hello;
 
 const IMAGE_BYTES: u64 = 4096;
 
@@ -100,6 +103,26 @@ impl Run {
         }
         self.eventually("the images are accepted", |run| run.oracle.open() == 0);
         assert_eq!(self.oracle.refusals(), []);
+        self.settle();
+    }
+
+    /// The first `Begin` of an image was lost. Its repetition waits behind the next image, whose connection is not read.
+    pub fn image_behind_a_slow_upload_is_not_withdrawn(&mut self) {
+        self.set_up_cameras(1);
+        self.submit_to(0, 1000);
+        self.eventually("the image is begun", |run| run.senders[0].newest_begin().is_some());
+        let (_, last) = self.senders[0].newest_begin().expect("it was there a moment ago");
+        self.eventually("the image is accepted", |run| run.oracle.open() == 0);
+        let after = |count: u64| ImageId { sequence: Sequence(last.image.sequence.0 + count), ..last.image };
+        let ingest = CoreAddress { node: self.world.nodes()[0], core: CoreId(0) };
+        let conn = self.world.connect(ingest, hello(CoreSelector::Any));
+        self.world.request(conn, ClientRequest::Begin(Begin { image: after(2), ..last.clone() }), None);
+        for _ in 0..2 * WITHDRAW_AFTER.as_secs() {
+            self.pass(Duration::from_secs(1));
+            self.world.send_client_keepalive(conn);
+        }
+        assert!(!self.world.checks.state().is_decided(after(1)), "it was refused");
+        self.world.hang_up(conn);
         self.settle();
     }
 

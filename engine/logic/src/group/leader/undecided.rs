@@ -22,7 +22,7 @@ use proto::time::Timestamp;
 use crate::group::state::{
     AcceptanceStatus, Recipients, State, content_checksum, earlier_content_checksum, with_input,
 };
-use crate::io::limits::{INTENT_TTL, INTENTS_PER_IMAGE_MAX, UNDECIDED_MAX, WITHDRAW_AFTER};
+use crate::io::limits::{INTENT_TTL, INTENTS_PER_IMAGE_MAX, UNDECIDED_MAX, WITHDRAW_AFTER, WITHDRAW_AFTER_MAX};
 use crate::io::mutant::Mutant;
 use crate::io::replies::{Rejection, ReplyTo};
 
@@ -44,6 +44,8 @@ struct SessionQueue {
     next: Sequence,
     /// Since when later images have waited for `next` without an intent for it; otherwise zero.
     stuck_since: Timestamp,
+    /// When a later image still lacked its bytes. The repetition of `next` may queue behind them at its sender.
+    uploading_at: Timestamp,
 }
 
 /// An image that is not decided.
@@ -251,6 +253,11 @@ impl UndecidedImages {
         let pending = self.images.values().flat_map(|open| &open.intents);
         self.followers =
             pending.filter_map(|pending| Some((pending.intent.after?, pending.intent.image.session))).collect();
+        for (image, _) in self.images.iter().filter(|(_, open)| open.lacks_bytes()) {
+            if let Some(queue) = self.queues.get_mut(&image.session) {
+                queue.uploading_at = now;
+            }
+        }
         let mut stuck = Vec::new();
         for (&session, queue) in &mut self.queues {
             let next = ImageId { session, sequence: queue.next.max(queue.low_water) };
@@ -262,7 +269,7 @@ impl UndecidedImages {
                 queue.stuck_since = Timestamp::ZERO;
             } else if queue.stuck_since == Timestamp::ZERO {
                 queue.stuck_since = now;
-            } else if now >= queue.stuck_since + WITHDRAW_AFTER {
+            } else if now >= queue.withdraw_at() {
                 queue.stuck_since = Timestamp::ZERO;
                 stuck.push((next, queue.low_water.max(Sequence(1))));
             }
@@ -271,7 +278,20 @@ impl UndecidedImages {
     }
 }
 
+impl SessionQueue {
+    fn withdraw_at(&self) -> Timestamp {
+        let uploading_at =
+            if Mutant::WithdrawWhileUploading.is_planted() { Timestamp::ZERO } else { self.uploading_at };
+        (self.stuck_since.max(uploading_at) + WITHDRAW_AFTER).min(self.stuck_since + WITHDRAW_AFTER_MAX)
+    }
+}
+
 impl OpenImage {
+    /// Whether an ingest asks for it, and no node has it whole yet.
+    fn lacks_bytes(&self) -> bool {
+        self.holders.is_empty() && self.intents.iter().any(|pending| !pending.intent.reuses_input)
+    }
+
     /// The record that accepts or refuses the first intent that has enough copies.
     fn record(&self, state: &State, low_water: Sequence, may_follow: impl Fn(ImageId) -> bool) -> Option<RecordBody> {
         // An intent without receivers only withdraws the image.

@@ -12,7 +12,7 @@ use proto::time::{Timestamp, micros};
 
 use super::UndecidedImages;
 use crate::group::state::{ApplyOutcome, State};
-use crate::io::limits::WITHDRAW_AFTER;
+use crate::io::limits::{WITHDRAW_AFTER, WITHDRAW_AFTER_MAX};
 use crate::io::replies::ReplyTo;
 
 const BYTES: Fingerprint = Fingerprint { length: 10, checksum: 1 };
@@ -103,6 +103,24 @@ fn image_that_was_only_to_be_refused_is_never_accepted() {
     assert!(records.is_empty(), "{records:?}");
 }
 
+#[test]
+fn missing_image_is_waited_for_while_later_ones_arrive_but_not_for_ever() {
+    let refused_after = |stored_after: u64| {
+        let (state, session) = cluster();
+        let mut undecided = UndecidedImages::default();
+        (0..).find(|second| {
+            let now = Timestamp::from_micros(1 + second * 1_000_000);
+            assert!(undecided.add_intent(&state, asker(), intent(session, 2, 1, &["a"]), None, now));
+            if *second > stored_after {
+                stored_everywhere(&mut undecided, ImageId { session, sequence: Sequence(2) });
+            }
+            !undecided.sweep(&state, now).is_empty()
+        })
+    };
+    assert_eq!(refused_after(50), Some(50 + WITHDRAW_AFTER.as_secs()));
+    assert_eq!(refused_after(u64::MAX), Some(WITHDRAW_AFTER_MAX.as_secs()));
+}
+
 /// Its sender had declared everything before it finished. The record that refused it did not say so, and the state
 /// could not be read from a snapshot any more.
 #[test]
@@ -114,6 +132,7 @@ fn image_that_is_refused_for_the_later_ones_stays_within_the_window_of_its_sessi
     let mut stuck = Vec::new();
     for now in [1, micros(WITHDRAW_AFTER) + 1].map(Timestamp::from_micros) {
         assert!(undecided.add_intent(&state, asker(), intent(session, second, first, &["a"]), None, now));
+        stored_everywhere(&mut undecided, ImageId { session, sequence: Sequence(second) });
         stuck = undecided.sweep(&state, now);
     }
     let image = ImageId { session, sequence: Sequence(first) };
