@@ -371,13 +371,15 @@ pub enum PeerMessage {
         nodes_peak: u64,
         /// Its clocks; `None` from a node that does not say.
         clock: Option<ClockReading>,
-        /// Whether its own load may be delaying and dropping its packets. This and the next two are hints, too.
+        /// Whether its own load may be delaying and dropping its packets. This and the rest are hints, too.
         #[wire(name = port_full)]
         is_port_full: bool,
         /// See `PacketCounts`: what it has sent to the node that it answers.
         packets_sent: u64,
         /// How many of those were lost.
         packets_lost: u64,
+        /// The round trip of most of its paths.
+        delay_us: u64,
     },
     /// A node that receives a snapshot asks for a page that its root lists.
     #[wire(kind = 0x0423, table = PageAsk)]

@@ -424,9 +424,10 @@ impl Group {
     }
 
     /// See `Input::PortOverrun`.
-    pub fn on_port_overrun(&mut self) {
+    pub fn on_port_overrun(&mut self, now: Now) {
         if let GroupPhase::Running(running) = &mut self.phase {
             running.manager.on_port_overrun();
+            running.lag_reporter.paths.on_port_full(now.mono);
         }
     }
 

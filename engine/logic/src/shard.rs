@@ -370,7 +370,7 @@ impl ShardStages {
             Input::StoreBacklogMoving { from } => _ = self.traffic.queued.insert(from.node),
             Input::PortOverrun => {
                 if let Some(group) = &mut self.group {
-                    group.on_port_overrun();
+                    group.on_port_overrun(cx.now);
                 }
             }
             Input::Transferred(carried) => self.traffic.bytes += carried,

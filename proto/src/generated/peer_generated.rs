@@ -11655,6 +11655,7 @@ impl<'a> Pong<'a> {
   pub const VT_PORT_FULL: ::flatbuffers::VOffsetT = 12;
   pub const VT_PACKETS_SENT: ::flatbuffers::VOffsetT = 14;
   pub const VT_PACKETS_LOST: ::flatbuffers::VOffsetT = 16;
+  pub const VT_DELAY_US: ::flatbuffers::VOffsetT = 18;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -11666,6 +11667,7 @@ impl<'a> Pong<'a> {
     args: &'args PongArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Pong<'bldr>> {
     let mut builder = PongBuilder::new(_fbb);
+    builder.add_delay_us(args.delay_us);
     builder.add_packets_lost(args.packets_lost);
     builder.add_packets_sent(args.packets_sent);
     builder.add_nodes_peak(args.nodes_peak);
@@ -11726,6 +11728,13 @@ impl<'a> Pong<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Pong::VT_PACKETS_LOST, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn delay_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Pong::VT_DELAY_US, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Pong<'_> {
@@ -11741,6 +11750,7 @@ impl ::flatbuffers::Verifiable for Pong<'_> {
      .visit_field::<bool>("port_full", Self::VT_PORT_FULL, false)?
      .visit_field::<u64>("packets_sent", Self::VT_PACKETS_SENT, false)?
      .visit_field::<u64>("packets_lost", Self::VT_PACKETS_LOST, false)?
+     .visit_field::<u64>("delay_us", Self::VT_DELAY_US, false)?
      .finish();
     Ok(())
   }
@@ -11753,6 +11763,7 @@ pub struct PongArgs<'a> {
     pub port_full: bool,
     pub packets_sent: u64,
     pub packets_lost: u64,
+    pub delay_us: u64,
 }
 impl<'a> Default for PongArgs<'a> {
   #[inline]
@@ -11765,6 +11776,7 @@ impl<'a> Default for PongArgs<'a> {
       port_full: false,
       packets_sent: 0,
       packets_lost: 0,
+      delay_us: 0,
     }
   }
 }
@@ -11803,6 +11815,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PongBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Pong::VT_PACKETS_LOST, packets_lost, 0);
   }
   #[inline]
+  pub fn add_delay_us(&mut self, delay_us: u64) {
+    self.fbb_.push_slot::<u64>(Pong::VT_DELAY_US, delay_us, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PongBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PongBuilder {
@@ -11828,6 +11844,7 @@ impl ::core::fmt::Debug for Pong<'_> {
       ds.field("port_full", &self.port_full());
       ds.field("packets_sent", &self.packets_sent());
       ds.field("packets_lost", &self.packets_lost());
+      ds.field("delay_us", &self.delay_us());
       ds.finish()
   }
 }

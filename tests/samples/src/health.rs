@@ -51,6 +51,7 @@ pub(super) fn peer_messages() -> [PeerMessage; 6] {
             is_port_full: false,
             packets_sent: 0,
             packets_lost: 0,
+            delay_us: 0,
         },
         PeerMessage::Pong {
             reached: Vec::new(),
@@ -60,6 +61,7 @@ pub(super) fn peer_messages() -> [PeerMessage; 6] {
             is_port_full: true,
             packets_sent: 100,
             packets_lost: 7,
+            delay_us: 0,
         },
         PeerMessage::Lag { lag_us: 0, delay_us: 80_000 },
     ]

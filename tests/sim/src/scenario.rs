@@ -422,6 +422,9 @@ impl Run {
             Fault::Clog => {
                 self.world.clog(node, other, Duration::from_micros(micros(lasting) / 3));
                 self.endings.push((end, FaultEnd::Clog(node, other)));
+                if self.world.plan.seed.is_multiple_of(2) {
+                    self.world.overrun_port(other, end);
+                }
             }
             Fault::LinkBreak => self.world.break_peer_connection(node, other),
             Fault::OneWay | Fault::LastingCut => {

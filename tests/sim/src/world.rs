@@ -194,14 +194,14 @@ impl Disks<'_> {
         self.nodes[&node].pace.was_slowed
     }
 
-    /// See `Impairments::was_disturbed`.
+    /// See `Impairments::had_bad_paths`.
     pub fn had_bad_paths(&self, node: NodeId) -> bool {
-        self.impairments.was_disturbed(node)
+        self.impairments.had_bad_paths(node)
     }
 
-    /// Whether that node was ever further from the others than on a local network.
+    /// See `Impairments::was_distant`.
     pub fn was_distant(&self, node: NodeId) -> bool {
-        self.impairments.has_grown || self.had_bad_paths(node)
+        self.impairments.was_distant(node)
     }
 
     /// Whether that node has ever lacked space for a chunk file.
@@ -452,6 +452,7 @@ impl World {
                 self.take_all_waiting(node);
                 self.report_carried(node);
                 self.report_paths(node);
+                self.report_overrun(node);
                 for core in 0..self.cores_of(node) {
                     // A core may end the process.
                     if self.is_running(node, start) {

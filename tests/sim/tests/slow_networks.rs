@@ -49,6 +49,15 @@ fn overrun_ports_cause_no_election_and_mark_nobody_down() {
 }
 
 #[test]
+fn node_behind_a_queue_is_not_taken_for_dead() {
+    for seed in 0..4 {
+        let mut run = run_on(seed, NetworkPath::default(), NetworkPath::default());
+        run.node_is_behind_a_queue(seed % 2 == 0);
+        run.settle();
+    }
+}
+
+#[test]
 fn leader_with_an_overrun_port_stops_serving_before_it_is_replaced() {
     for seed in 0..4 {
         let mut run = run_on(seed, NetworkPath::default(), NetworkPath::default());

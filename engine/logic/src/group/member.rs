@@ -266,12 +266,22 @@ impl GroupMember {
                     self.clocks.reading(cx.machine_now),
                 );
             }
-            PeerMessage::Pong { reached, peak, nodes_peak, clock, is_port_full, packets_sent, packets_lost } => {
+            PeerMessage::Pong {
+                reached,
+                peak,
+                nodes_peak,
+                clock,
+                is_port_full,
+                packets_sent,
+                packets_lost,
+                delay_us,
+            } => {
                 let voters = ClockVoters::new(cx, manager.voters());
                 self.clocks.on_reading(voters, from.node, clock.unwrap_or_default(), cx.now.mono);
                 let peaks = PeakRates { all: peak, from_nodes: nodes_peak };
                 let packets = PacketCounts { sent: packets_sent, lost: packets_lost };
-                self.lag_reporter.paths.on_pong(from.node, PeerReport { peaks, is_port_full, packets });
+                let delay = Duration::from_micros(delay_us);
+                self.lag_reporter.paths.on_pong(from.node, PeerReport { peaks, is_port_full, packets, delay });
                 if reachability.on_pong(from.node, &reached, cx.now.mono) && !Mutant::CutLeaderStays.is_planted() {
                     manager.transfer_to(from.node);
                 }
@@ -292,6 +302,7 @@ impl GroupMember {
                     self.lag_reporter.paths.on_port_full(cx.now.mono); // The log comes as fast as it can.
                 }
                 self.lag_reporter.on_core(cx, from, lag, &self.reachability);
+                self.manager.set_queues(self.lag_reporter.paths.queues());
             }
             CoreNote::Traffic(traffic) => self.lag_reporter.paths.add(*traffic),
             CoreNote::Awaited(nodes) => {
@@ -354,7 +365,7 @@ impl GroupMember {
         for node in self.clocks.on_tick(ClockVoters::new(cx, self.manager.voters()), cx.machine_now) {
             self.reachability.start_pinging(node);
         }
-        self.reachability.on_tick(cx, &self.state);
+        self.reachability.on_tick(cx, &self.state, |node| self.manager.congestion_slack(node));
         self.divergence.on_tick(cx, &self.state, self.manager.voters());
         if cx.view.has_leader || self.leader_contact_at.is_none() {
             self.leader_contact_at = Some(cx.now.mono);

@@ -197,10 +197,16 @@ pub const BACKLOG_WAIT_MAX: Duration = Duration::from_secs(60);
 pub const SLACK_ROUND_TRIPS: u64 = 4;
 /// The upper bound of that extension, in ticks.
 pub const SLACK_TICKS_MAX: u8 = 30;
+/// Replaces that bound behind a long queue, while images still move to or from the other node.
+pub const MOVING_SLACK_TICKS: u8 = 100;
 /// Ticks for which one `Input::PortOverrun` holds.
 pub const OVERRUN_TICKS: u8 = 4;
 /// A leader that hears nobody has stepped down within so many ticks: two election timeouts with all their slack.
-pub const OVERRUN_KEPT_TICKS: u8 = 2 * (10 + SLACK_TICKS_MAX) + OVERRUN_TICKS;
+pub const CONGESTION_KEPT_TICKS: u8 = 2 * (10 + SLACK_TICKS_MAX);
+/// From this queueing delay on, a node waits longer for the one behind the queue.
+pub const QUEUE_SLACK_DELAY_MIN: Duration = Duration::from_millis(25);
+/// It waits this many times that delay: about two of TCP's retransmission timeouts, which grow with the delay.
+pub const QUEUE_SLACK_FACTOR: u64 = 16;
 /// The distance of a node is the shortest of so many round trips, so that a pause or a queue does not count.
 pub const ROUND_TRIPS_KEPT: usize = 16;
 /// A node that could not be reached is avoided for this long, then tried again.

@@ -32,6 +32,15 @@ pub struct TcpSample {
     pub is_silent: bool,
 }
 
+/// The queue on the way to another node.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct PathQueue {
+    /// The longest recent delay. A queue that has just drained may fill again at any moment.
+    pub delay: Duration,
+    /// Whether images have just been seen to pass it, so that the other node lives.
+    pub is_moving: bool,
+}
+
 /// A core's network traffic since its last report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CoreTraffic {

@@ -1,7 +1,7 @@
 //! A lasting fault of one node's network, as TCP passes it on: lost packets become delays. Also what each node's TCP
 //! would say of its paths.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use logic::io::events::Input;
@@ -40,7 +40,7 @@ pub enum Direction {
 pub struct Impairment {
     /// Of a thousand packets.
     pub loss_per_mille: u64,
-    /// Distance from the other nodes. Its clients are near it.
+    /// Distance from the other nodes. The clients that stand beside it share that.
     pub delay: Duration,
     /// The most that a random delay adds.
     pub jitter: Duration,
@@ -53,10 +53,17 @@ pub struct Impairment {
 pub(crate) struct Impairments {
     impaired: Option<(NodeId, Impairment)>,
     meters: BTreeMap<NodeId, NodeMeter>,
-    /// For each node, the peers to or from which messages were ever cut off, delayed or lost.
-    disturbed: BTreeMap<NodeId, BTreeSet<NodeId>>,
-    /// Whether all paths have become longer at some time. A node whose port is full cannot tell that from a queue.
-    pub has_grown: bool,
+    /// The faults so far of each path, from each of its ends.
+    faults: BTreeMap<(NodeId, NodeId), PathFaults>,
+    /// The nodes whose ports are overrun, and until when.
+    overrun_until: BTreeMap<NodeId, Timestamp>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct PathFaults {
+    outages: u32,
+    /// It was clogged, impaired or limited.
+    was_delayed: bool,
 }
 
 #[derive(Debug, Default)]
@@ -74,18 +81,40 @@ pub(crate) struct Crossing {
 }
 
 impl Impairments {
-    pub fn on_disturbed(&mut self, one: NodeId, other: NodeId) {
-        self.disturbed.entry(one).or_default().insert(other);
-        self.disturbed.entry(other).or_default().insert(one);
+    pub fn on_outage(&mut self, one: NodeId, other: NodeId) {
+        for path in [(one, other), (other, one)] {
+            self.faults.entry(path).or_default().outages += 1;
+        }
     }
 
-    /// Whether the paths of `node` to at least two peers have had a fault.
-    pub fn was_disturbed(&self, node: NodeId) -> bool {
-        self.disturbed.get(&node).is_some_and(|peers| peers.len() >= 2)
+    pub fn on_delayed(&mut self, one: NodeId, other: NodeId) {
+        for path in [(one, other), (other, one)] {
+            self.faults.entry(path).or_default().was_delayed = true;
+        }
+    }
+
+    /// Whether two paths of `node` have each been delayed, or out twice.
+    pub fn had_bad_paths(&self, node: NodeId) -> bool {
+        self.faults_of(node).filter(|path| path.was_delayed || path.outages >= 2).count() >= 2
+    }
+
+    /// Whether a path of `node` has been delayed. It may have been its only one then.
+    pub fn was_distant(&self, node: NodeId) -> bool {
+        self.faults_of(node).any(|path| path.was_delayed)
+    }
+
+    fn faults_of(&self, node: NodeId) -> impl Iterator<Item = &PathFaults> {
+        self.faults.range((node, NodeId(0))..=(node, NodeId(u64::MAX))).map(|(_, faults)| faults)
     }
 
     pub fn heal(&mut self) {
         self.impaired = None;
+        self.overrun_until.clear();
+    }
+
+    /// The steady delay from the site of one node to that of another.
+    pub fn distance(&self, from: NodeId, to: NodeId) -> Duration {
+        self.between(Some(from), Some(to)).filter(|_| from != to).map_or(Duration::ZERO, |impairment| impairment.delay)
     }
 
     /// `None` stands for a client.
@@ -127,7 +156,7 @@ impl World {
 
     pub(crate) fn disturb_paths_of(&mut self, node: NodeId) {
         for other in self.nodes().into_iter().filter(|other| *other != node) {
-            self.impairments.on_disturbed(node, other);
+            self.impairments.on_delayed(node, other);
         }
     }
 
@@ -163,11 +192,22 @@ impl World {
         }
     }
 
+    /// Uploads overrun the port of `node`, which makes it wait longer for the others.
+    pub(crate) fn overrun_port(&mut self, node: NodeId, until: Timestamp) {
+        self.impairments.overrun_until.insert(node, until);
+    }
+
+    /// Call it with each tick.
+    pub(crate) fn report_overrun(&mut self, node: NodeId) {
+        if self.impairments.overrun_until.get(&node).is_some_and(|until| self.now < *until) {
+            self.input(CoreAddress { node, core: CoreId(0) }, Input::PortOverrun);
+        }
+    }
+
     /// Tells a node what its TCP has seen, when that is due.
     pub(crate) fn report_paths(&mut self, node: NodeId) {
         let Some(meter) = self.impairments.meters.get_mut(&node).filter(|meter| self.now >= meter.due) else { return };
         meter.due = self.now + SAMPLE_INTERVAL;
-        self.impairments.has_grown |= self.lines.nodes.delay > LOCAL_ROUND_TRIP;
         for (peer, sample) in std::mem::take(&mut meter.paths) {
             let round_trip = LOCAL_ROUND_TRIP + self.mean_delay(node, peer) + self.mean_delay(peer, node);
             let input = Input::PathMeasured(peer, TcpSample { round_trip, ..sample });

@@ -58,14 +58,18 @@ struct ClientConnection {
     last_sent_at: Timestamp, // of the last event towards the node
     last_reply_at: Timestamp,
     credit: u64, // total body bytes permitted
+    /// The node beside which the client stands. Without one, it is near all nodes.
+    site: Option<NodeId>,
 }
 
 impl World {
     /// Starts or stops losing all messages from one node to another.
     pub fn cut(&mut self, from: NodeId, to: NodeId, is_cut: bool) {
         if is_cut {
+            if !self.network.is_cut(from, to) {
+                self.impairments.on_outage(from, to);
+            }
             self.network.cut.insert((from, to));
-            self.impairments.on_disturbed(from, to);
         } else {
             self.network.cut.remove(&(from, to));
         }
@@ -84,7 +88,7 @@ impl World {
     /// Delays messages from one node to another by `duration`; 0 ends the delay.
     pub fn clog(&mut self, from: NodeId, to: NodeId, duration: Duration) {
         self.network.clogged.insert((from, to), duration);
-        self.impairments.on_disturbed(from, to);
+        self.impairments.on_delayed(from, to);
     }
 
     /// Stops all bytes from homes to further holders, or lets them pass again.
@@ -289,15 +293,27 @@ impl World {
         let start = self.nodes.get(&to.node).map_or(0, |node| node.start);
         let now = self.now;
         let credit = UPLOAD_CREDIT_BYTES;
-        self.network
-            .conns
-            .insert(conn, ClientConnection { to, start, open, last_sent_at: now, last_reply_at: now, credit });
+        self.network.conns.insert(
+            conn,
+            ClientConnection { to, start, open, last_sent_at: now, last_reply_at: now, credit, site: None },
+        );
         if open {
             self.request(conn, hello, None);
         } else {
             self.after(Duration::from_micros(200), WorldEvent::Closed { conn });
         }
         conn
+    }
+
+    /// The client stands beside this node.
+    pub(crate) fn place_client(&mut self, conn: ConnId, site: NodeId) {
+        self.network.conns.get_mut(&conn).expect("it has connected").site = Some(site);
+    }
+
+    /// The nodes to which the clients beside `site` are connected.
+    pub(crate) fn nodes_used_from(&self, site: NodeId) -> Vec<NodeId> {
+        let open = self.network.conns.values().filter(|conn| conn.open && conn.site == Some(site));
+        open.map(|conn| conn.to.node).collect()
     }
 
     /// A client sends a request.
@@ -319,11 +335,12 @@ impl World {
     ) {
         let delay = self.random.duration(Duration::from_micros(20), Duration::from_micros(300)) + port_delay;
         let now = self.now;
-        let Some(&mut ClientConnection { last_sent_at: free_at, to, .. }) = self.network.open_conn(conn) else {
+        let Some(&mut ClientConnection { last_sent_at: free_at, to, site, .. }) = self.network.open_conn(conn) else {
             return;
         };
         let bytes = facts.map_or(0, |facts| u64::from(facts.length));
-        let delay = delay + self.cross_impairment(None, Some(to.node), bytes).delay;
+        let distance = site.map_or(Duration::ZERO, |site| self.impairments.distance(site, to.node));
+        let delay = delay + distance + self.cross_impairment(None, Some(to.node), bytes).delay;
         self.lines.client_bytes += bytes;
         let crossed_at = self.cross(self.lines.clients, bytes, free_at, Keepalive::Client(conn));
         let state = self.network.open_conn(conn).expect("it was open above");
@@ -401,9 +418,10 @@ impl World {
         let delay =
             self.random.duration(Duration::from_micros(20), Duration::from_micros(300)) + self.lines.clients.delay;
         let now = self.now;
-        let node = self.network.open_conn(conn).map(|state| state.to.node);
-        let delay = delay + self.cross_impairment(node, None, 0).delay;
-        let Some(state) = self.network.open_conn(conn) else { return };
+        let Some(&mut ClientConnection { to, site, .. }) = self.network.open_conn(conn) else { return };
+        let distance = site.map_or(Duration::ZERO, |site| self.impairments.distance(to.node, site));
+        let delay = delay + distance + self.cross_impairment(Some(to.node), None, 0).delay;
+        let state = self.network.open_conn(conn).expect("it was open above");
         state.last_reply_at = (now + delay).max(state.last_reply_at + Duration::from_micros(1));
         let wait = state.last_reply_at - now;
         self.after(wait, event);

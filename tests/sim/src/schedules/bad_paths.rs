@@ -17,10 +17,10 @@ use crate::schedules::half_broken::Frames;
 const FRAMES: Frames = Frames { interval: Duration::from_millis(200), bytes: 40_000 };
 /// The time that the cluster gets to react.
 const REACTION_TIME: Duration = Duration::from_secs(20);
-/// Of the frames beside a dead node, once the victim is marked as slow.
-const PERCENT_MIN: u64 = 80;
-/// The same without that mark. A port that still carries three quarters of its peak counts as busy, not as bad.
-const UNMARKED_PERCENT_MIN: u64 = 60;
+/// Of the frames beside a dead node.
+const PERCENT_MIN: u64 = 85;
+/// The same for a limited port that still carries about as much as ever. Nothing tells it from a busy one.
+const BUSY_PORT_PERCENT_MIN: u64 = 60;
 
 /// A lasting fault of one node's network.
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,15 +56,13 @@ impl Run {
     pub fn node_has_bad_paths(&mut self, fault: BadPath) -> RunSummary {
         let victim = self.begin_bad_paths(fault);
         let state = self.world.checks.ring().member(victim).map(|member| (member.slow, member.far));
-        // The camera beside a distant node would be as far from any other, which this world does not model.
-        let distant =
-            if fault.impairment.delay.is_zero() || state != Some((false, true)) { None } else { Some(victim) };
-        let during = self.count_frames(distant);
+        let during = self.count_frames();
         self.world.crash(victim, Fault::Kill);
         self.restarts.insert(victim, Timestamp::MAX);
         self.film(FRAMES, Duration::from_secs(3));
-        let beside_dead = self.count_frames(distant);
-        let percent_min = if state.is_some_and(|(is_slow, _)| is_slow) { PERCENT_MIN } else { UNMARKED_PERCENT_MIN };
+        let beside_dead = self.count_frames();
+        let seems_busy = fault.bytes_per_second.is_some() && !state.is_some_and(|(is_slow, _)| is_slow);
+        let percent_min = if seems_busy { BUSY_PORT_PERCENT_MIN } else { PERCENT_MIN };
         assert!(
             beside_dead > 0 && 100 * during >= percent_min * beside_dead,
             "{during} frames, and {beside_dead} beside a dead {victim}; slow and far: {state:?}; {fault:?}"
@@ -96,6 +94,7 @@ impl Run {
         assert!(self.names.iter().all(|name| self.home_of(name) != leader));
         self.film(FRAMES, Duration::from_secs(5));
         assert_eq!(Health::from_reports(&self.collect_statuses()).troubles, []);
+        assert_eq!(self.world.nodes_used_from(leader), [leader], "its camera has left");
         self.world.heal_network();
         self.pass(REACTION_TIME);
         assert_eq!((self.world.checks.marked_far, self.world.checks.marked_slow), (1, 0));
@@ -129,10 +128,8 @@ impl Run {
         victim
     }
 
-    /// The frames of ten seconds, without those of the camera that began at `except`.
-    fn count_frames(&mut self, except: Option<NodeId>) -> u64 {
-        let takes = self.film(FRAMES, Duration::from_secs(10));
-        let counted = takes.iter().zip(self.world.nodes()).filter(|(_, first)| Some(*first) != except);
-        counted.map(|(take, _)| take.frames).sum()
+    /// The frames of ten seconds.
+    fn count_frames(&mut self) -> u64 {
+        self.film(FRAMES, Duration::from_secs(10)).iter().map(|take| take.frames).sum()
     }
 }

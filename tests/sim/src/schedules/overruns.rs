@@ -25,6 +25,26 @@ impl Run {
         self.pass_overrun(noticing, 2 * delay);
     }
 
+    /// A queue forms before one node, whose own port seems calm to it. Then its packets are lost twice in a row. Nobody
+    /// takes it for dead.
+    pub fn node_is_behind_a_queue(&mut self, leads: bool) {
+        let leader = self.world.leader().expect("the cluster is quiet");
+        let (victims, others): (Vec<_>, Vec<_>) =
+            self.world.nodes().into_iter().partition(|node| (*node == leader) == leads);
+        let victim = victims[0];
+        let term = self.world.raft_status(leader).map(|status| status.term);
+        self.pass(Duration::from_secs(3));
+        for &other in others.iter().chain(&victims[1..]) {
+            self.world.clog(other, victim, Duration::from_millis(100));
+        }
+        self.pass(Duration::from_millis(1600));
+        self.hold_up(victim, Duration::from_millis(1700));
+        assert_eq!(
+            (self.world.raft_status(leader).map(|status| status.term), self.world.checks.marked_down),
+            (term, 0)
+        );
+    }
+
     /// The leader is cut off while only its port is overrun. The others replace it as soon as ever, and by then it
     /// must serve no receiver.
     pub fn overrun_leader_is_cut_off(&mut self) {

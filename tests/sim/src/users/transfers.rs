@@ -34,6 +34,8 @@ use crate::world::{ClientEvent, World};
 /// The connections of a user, by the link ids of its session.
 #[derive(Default)]
 pub(crate) struct UserConnections {
+    /// The node beside which the user stands, if that matters.
+    site: Option<NodeId>,
     by_conn: BTreeMap<ConnId, (ConnectionId, bool)>, // whether the handshake is done
     by_id: BTreeMap<ConnectionId, ConnId>,
 }
@@ -180,6 +182,9 @@ impl UserConnections {
             credentials: Vec::new(),
         };
         let conn = world.connect(CoreAddress { node, core }, hello);
+        if let Some(site) = self.site {
+            world.place_client(conn, site);
+        }
         self.by_conn.insert(conn, (connection_id, false));
         self.by_id.insert(connection_id, conn);
     }
@@ -273,16 +278,16 @@ impl SenderUser {
     /// A sender that begins to connect.
     pub fn new(world: &mut World, name: &str, routing: Routing) -> SenderUser {
         let options = options(world, routing);
-        SenderUser::with(world, name, options)
+        SenderUser::with(world, name, options, None)
     }
 
-    /// One that is given only this node.
+    /// One that is given only this node, and stands beside it.
     pub fn at(world: &mut World, name: &str, routing: Routing, node: NodeId) -> SenderUser {
         let options = SessionOptions { nodes: vec![format!("node{}:1", node.0)], ..options(world, routing) };
-        SenderUser::with(world, name, options)
+        SenderUser::with(world, name, options, Some(node))
     }
 
-    fn with(world: &mut World, name: &str, options: SessionOptions) -> SenderUser {
+    fn with(world: &mut World, name: &str, options: SessionOptions, site: Option<NodeId>) -> SenderUser {
         let routing = options.routing;
         let session = SenderSession::new(options, name).expect("a valid name");
         let mut user = SenderUser {
@@ -290,7 +295,7 @@ impl SenderUser {
             routing,
             ignores_queues: false,
             session,
-            connections: UserConnections::default(),
+            connections: UserConnections { site, ..UserConnections::default() },
             images: BTreeMap::new(),
             begun: BTreeMap::new(),
             changed: BTreeSet::new(),

@@ -69,7 +69,7 @@ impl Elections {
     /// Ticks raft. This node must be allowed to campaign.
     pub fn tick(&mut self, raw: &mut RawNode<LogStore>, voters: &BTreeSet<NodeId>) {
         self.set_timeout(&mut raw.raft);
-        let slack_ticks = self.slack_ticks(&raw.raft, voters).max(self.latency.overrun_slack());
+        let slack_ticks = self.slack_ticks(&raw.raft, voters);
         if self.latency.skips_tick(self.ticks_min, slack_ticks) {
             raw.raft.election_elapsed = raw.raft.election_elapsed.saturating_sub(1);
         }
@@ -97,16 +97,16 @@ impl Elections {
         if raft.state != StateRole::Leader {
             return self.latency.own_ticks();
         }
-        self.latency.ticks_of(node).max(self.latency.overrun_slack())
+        self.latency.ticks_of(node).max(self.latency.congestion_slack(node))
     }
 
     /// Ticks by which this node waits longer for its leader, or as leader for a majority.
     fn slack_ticks(&self, raft: &Raft<LogStore>, voters: &BTreeSet<NodeId>) -> u8 {
         if raft.state != StateRole::Leader {
-            return self.latency.own_ticks();
+            return self.latency.own_ticks().max(self.latency.congestion_slack(NodeId(raft.leader_id)));
         }
         let others = voters.iter().filter(|node| node.0 != raft.id);
-        others.map(|node| self.latency.ticks_of(*node)).max().unwrap_or(0)
+        others.map(|node| self.slack_ticks_for(raft, *node)).max().unwrap_or(0)
     }
 
     /// Sets the election timeout before each tick. raft draws its own at each change of role, which must never be used.

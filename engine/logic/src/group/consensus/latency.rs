@@ -20,9 +20,11 @@ use raft::eraftpb::MessageType;
 use crate::group::consensus::convert::kind_of;
 use crate::io::events::Now;
 use crate::io::limits::{
-    OVERRUN_KEPT_TICKS, OVERRUN_TICKS, ROUND_TRIPS_KEPT, SLACK_ROUND_TRIPS, SLACK_TICKS_MAX, TICK,
+    CONGESTION_KEPT_TICKS, MOVING_SLACK_TICKS, OVERRUN_TICKS, QUEUE_SLACK_DELAY_MIN, QUEUE_SLACK_FACTOR,
+    ROUND_TRIPS_KEPT, SLACK_ROUND_TRIPS, SLACK_TICKS_MAX, TICK,
 };
 use crate::io::small_map::SmallMap;
+use crate::io::traffic::PathQueue;
 
 /// Round-trip times between voters, which lengthen the election timeouts of distant ones.
 #[derive(Debug, Default)]
@@ -31,8 +33,12 @@ pub(super) struct LatencySlack {
     round_trips: SmallMap<NodeId, VecDeque<Duration>>,
     /// The slack that the last leader gave this node.
     own_ticks: u8,
-    /// The ticks since this node's own port was overrun, for as long as that can still delay a timeout.
-    overrun_age: Option<u8>,
+    /// The ticks for which this node's own port still counts as overrun.
+    overrun_ticks: u8,
+    /// The nodes behind a long queue.
+    queued: SmallMap<NodeId, PathQueue>,
+    /// The ticks for which an overrun or a queue can still delay a timeout.
+    congested_ticks: u8,
     /// The remainder that `skips_tick` carries to the next tick.
     skipped: usize,
 }
@@ -56,22 +62,39 @@ impl LatencySlack {
     /// Uploads overflow this node's port. A heartbeat that is lost there twice comes more than a second late, and the
     /// round trips show that only afterwards. So this node doubts itself first, as in Lifeguard (Dadgar and others).
     pub fn on_port_overrun(&mut self) {
-        self.overrun_age = Some(0);
+        self.overrun_ticks = OVERRUN_TICKS;
+    }
+
+    /// Sets the queue on the way to each node.
+    pub fn set_queues(&mut self, queues: impl Iterator<Item = (NodeId, PathQueue)>) {
+        self.queued = queues.filter(|(_, queue)| queue.delay >= QUEUE_SLACK_DELAY_MIN).collect();
     }
 
     pub fn on_tick(&mut self) {
-        self.overrun_age = self.overrun_age.map(|age| age + 1).filter(|age| *age < OVERRUN_KEPT_TICKS);
+        let is_congested = self.overrun_ticks > 0 || !self.queued.is_empty();
+        self.congested_ticks =
+            if is_congested { CONGESTION_KEPT_TICKS } else { self.congested_ticks.saturating_sub(1) };
+        self.overrun_ticks = self.overrun_ticks.saturating_sub(1);
     }
 
-    /// The least slack before this node campaigns, steps down, or marks another as down. It is told to nobody, and
-    /// lets no node serve longer: the others would not know, and might give its receivers to another node.
-    pub fn overrun_slack(&self) -> u8 {
-        if self.overrun_age.is_some_and(|age| age < OVERRUN_TICKS) { SLACK_TICKS_MAX } else { 0 }
+    /// The least slack before this node takes `node` for dead: it then campaigns, steps down, or marks it as down. It
+    /// is told to nobody, and lets no node serve longer: the others would not know, and might give its receivers away.
+    pub fn congestion_slack(&self, node: NodeId) -> u8 {
+        let queue = self.queued.get(&node).copied().unwrap_or_default();
+        // TCP repeats a packet that a queue has dropped only after several times its delay.
+        let ticks = micros(queue.delay) * QUEUE_SLACK_FACTOR / micros(TICK);
+        if self.overrun_ticks == 0 && ticks < SLACK_TICKS_MAX.into() {
+            ticks as u8
+        } else if queue.is_moving {
+            MOVING_SLACK_TICKS
+        } else {
+            SLACK_TICKS_MAX
+        }
     }
 
-    /// Whether a timeout that runs now may have been lengthened by `overrun_slack`.
-    pub fn was_overrun(&self) -> bool {
-        self.overrun_age.is_some()
+    /// Whether a timeout that runs now may have been lengthened by `congestion_slack`.
+    pub fn was_congested(&self) -> bool {
+        self.congested_ticks > 0
     }
 
     /// Gives the heartbeats among `messages` their context.
@@ -142,6 +165,18 @@ mod tests {
         assert_eq!(slack_after(&[300, 900, 310]), 24);
         assert_eq!(slack_after(&[[1].as_slice(), &[300; ROUND_TRIPS_KEPT]].concat()), 24, "it moved away");
         assert_eq!(slack_after(&[60_000]), SLACK_TICKS_MAX);
+    }
+
+    #[test]
+    fn queue_gives_slack_only_to_the_node_behind_it() {
+        let mut slack = LatencySlack::default();
+        let nodes = [2, 3, 4, 5].map(NodeId);
+        for (is_moving, longest) in [(false, SLACK_TICKS_MAX), (true, MOVING_SLACK_TICKS)] {
+            let queues = [1, 20, 50, 400].map(|ms| PathQueue { delay: Duration::from_millis(ms), is_moving });
+            slack.set_queues(nodes.into_iter().zip(queues));
+            assert_eq!(nodes.map(|node| slack.congestion_slack(node)), [0, 0, 16, longest]);
+        }
+        assert_eq!(nodes.map(|node| slack.ticks_of(node)), [0; 4], "it would serve longer");
     }
 
     #[test]

@@ -50,6 +50,7 @@ use crate::group::log::{LogStore, SnapshotId};
 use crate::io::events::{DiskError, Effect, Now, SegmentId, Ticket};
 use crate::io::limits::{DOWN_AFTER, POSITION_MAX, RETURN_LAG_MAX, TICK};
 use crate::io::mutant::Mutant;
+use crate::io::traffic::PathQueue;
 
 /// The position of a proposed batch, whose records have the indexes from `first` on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -166,11 +167,21 @@ impl RaftManager {
         self.elections.latency.on_port_overrun();
     }
 
-    /// Whether this node may lead only because its port was overrun: it has not heard a majority for longer than they
+    /// See `LatencySlack::set_queues`.
+    pub(crate) fn set_queues(&mut self, queues: impl Iterator<Item = (NodeId, PathQueue)>) {
+        self.elections.latency.set_queues(queues);
+    }
+
+    /// See `LatencySlack::congestion_slack`.
+    pub fn congestion_slack(&self, node: NodeId) -> Duration {
+        TICK * u32::from(self.elections.latency.congestion_slack(node))
+    }
+
+    /// Whether this node may lead only because of congestion: it has not heard a majority for longer than they
     /// wait for it. `silence` tells how long that has been for a node.
     pub fn may_be_replaced(&self, silence: impl Fn(NodeId) -> Duration) -> bool {
         let latency = &self.elections.latency;
-        if !latency.was_overrun() {
+        if !latency.was_congested() {
             return false;
         }
         let voters = self.voters.current();

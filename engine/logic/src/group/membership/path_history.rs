@@ -10,7 +10,7 @@ use std::time::Duration;
 use proto::paths::PacketCounts;
 
 use super::port::PeakRates;
-use crate::io::traffic::TcpSample;
+use crate::io::traffic::{PathQueue, TcpSample};
 
 /// The samples that are kept, and over which loss is counted: 20 s.
 const SAMPLES_MAX: usize = 40;
@@ -22,6 +22,8 @@ const LOSSY_SAMPLES_MIN: usize = 3;
 const LOSSY_SPAN_MIN: usize = 6;
 /// A port that is merely full does not lose this much for long.
 const SEVERE_LOSS_PER_MILLE: u16 = 120;
+/// Queued images count as moving for this many samples.
+const MOVING_SAMPLES: usize = 4;
 /// An outage spoils this many samples on each side of it.
 const SPOILT_SAMPLES: usize = 3;
 /// Images are starved if they were in this many of the recent samples.
@@ -51,6 +53,8 @@ pub(crate) struct PeerReport {
     pub is_port_full: bool,
     /// What it has sent to this node so far.
     pub packets: PacketCounts,
+    /// The delay of most of its paths.
+    pub delay: Duration,
 }
 
 /// The share of packets that a path loses in its worse direction.
@@ -70,6 +74,10 @@ pub(super) struct PathHistory {
     shortest_ever: Option<Duration>,
     /// Of the newest sample, also if that was not recorded.
     round_trip: Option<Duration>,
+    /// The recent values of `queue_delay`, also of full ports, the newest first.
+    queue_delays: VecDeque<Duration>,
+    /// The samples for which the last keepalive of queued images still counts.
+    moving_samples: usize,
     sent: PacketCounts,
     peer: Option<PeerReport>,
     /// What the other node has sent since the last sample.
@@ -116,6 +124,9 @@ impl PathHistory {
         self.round_trip = sample.round_trip();
         self.shortest = self.shortest.into_iter().chain(self.round_trip).min();
         self.shortest_ever = self.shortest_ever.into_iter().chain(self.round_trip).min();
+        self.queue_delays.truncate(RECENT_SAMPLES - 1);
+        self.queue_delays.push_front(self.queue_delay().unwrap_or_default());
+        self.moving_samples = if sample.is_queued { MOVING_SAMPLES } else { self.moving_samples.saturating_sub(1) };
         self.idle_samples = if sample.tcp.is_some() || sample.has_images { 0 } else { self.idle_samples + 1 };
         self.unacknowledged_samples += 1;
         let Some(tcp) = sample.tcp else { return };
@@ -168,18 +179,29 @@ impl PathHistory {
         Some(self.round_trip?.saturating_sub(self.shortest?))
     }
 
+    pub fn queue(&self) -> PathQueue {
+        PathQueue {
+            delay: self.queue_delays.iter().copied().max().unwrap_or_default(),
+            is_moving: self.moving_samples > 0,
+        }
+    }
+
     /// The lower quartile of the recent round trips.
     pub fn delay(&self) -> Option<Duration> {
         quantile(self.recent().filter_map(PathSample::round_trip), 4).or(self.shortest)
     }
 
-    /// By how much the delay exceeds the shortest round trip, if it has at least doubled and looks like a queue. A longer
-    /// route has a steady delay, and drops nothing.
+    /// By how much the delay exceeds the shortest round trip, if that looks like a queue at this end: it has doubled, is
+    /// twice the other node's, and is not steady and lossless, as a longer route would be.
     pub fn added_delay(&self) -> Option<Duration> {
         let added = self.delay()?.saturating_sub(self.shortest?);
         let is_unsteady = self.jitter().is_some_and(|jitter| jitter >= added / UNSTEADY_PART);
         let is_queue = is_unsteady || self.loss().per_mille > 0 || self.recent().any(|sample| sample.is_queued);
-        Some(if is_queue && added >= self.shortest? { added } else { Duration::ZERO })
+        Some(if is_queue && added >= self.shortest?.max(self.peer().delay.saturating_mul(2)) {
+            added
+        } else {
+            Duration::ZERO
+        })
     }
 
     /// Takes the present delay as the length of the path. Call it only if no images can be queueing.

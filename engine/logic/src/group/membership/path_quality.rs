@@ -16,7 +16,7 @@ use super::port::PortRates;
 use crate::io::limits::{NETWORK_LAG, SLOW_LAG};
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
-use crate::io::traffic::CoreTraffic;
+use crate::io::traffic::{CoreTraffic, PathQueue};
 
 /// The most paths that are followed.
 const PATHS_MAX: usize = 64;
@@ -107,7 +107,12 @@ impl PathQuality {
     /// What a pong tells `to`.
     pub fn report_for(&self, to: NodeId, now: Timestamp) -> PeerReport {
         let packets = self.paths.get(&to).map_or(PacketCounts::default(), PathHistory::sent);
-        PeerReport { peaks: self.port.peaks(), is_port_full: now < self.full_until, packets }
+        PeerReport { peaks: self.port.peaks(), is_port_full: now < self.full_until, packets, delay: self.delay() }
+    }
+
+    /// The queue on each path.
+    pub fn queues(&self) -> impl Iterator<Item = (NodeId, PathQueue)> {
+        self.paths.iter().map(|(node, path)| (*node, path.queue()))
     }
 
     /// This node fills its own port for the moment, whatever its rate says.
@@ -143,7 +148,12 @@ impl PathQuality {
             samples.push(sample);
         }
         let is_busy = self.is_busy();
-        if is_busy && self.of_most(PathHistory::queue_delay).is_some_and(|delay| delay >= QUEUE_DELAY) {
+        let has_queue = self.of_most(PathHistory::queue_delay).map(|delay| delay >= QUEUE_DELAY);
+        // A fast port's queue is too short to show.
+        if has_queue != Some(false) || self.port.rate() >= FAST_RATE {
+            self.port.on_queue();
+        }
+        if is_busy && has_queue == Some(true) {
             self.on_port_full(now);
         }
         let may_be_full = now < self.full_until || is_busy && self.port.rate() >= FAST_RATE;
@@ -194,16 +204,21 @@ impl PathQuality {
         }
     }
 
+    /// Both ends of a single path report its delay, so neither stands out, and neither passes for near.
+    fn delay(&self) -> Duration {
+        self.of_most(PathHistory::delay)
+            .or_else(|| self.paths.values().find_map(PathHistory::delay))
+            .unwrap_or_default()
+    }
+
     fn judge(&self, now: Timestamp) -> PathVerdict {
-        // Both ends of a single path report its delay, so neither stands out, and neither passes for near.
-        let delay = self.of_most(PathHistory::delay).or_else(|| self.paths.values().find_map(PathHistory::delay));
         // Loss that may be chance marks nobody, but it still shows that another node's is not unusual.
         let loss_of = |path: &PathHistory| {
             let loss = path.loss();
             Some(if loss.is_lasting { loss.per_mille } else { loss.per_mille.min(SLOW_LOSS_PER_MILLE as u16 - 1) })
         };
         PathVerdict {
-            delay: delay.unwrap_or_default(),
+            delay: self.delay(),
             added_delay: self.of_most(PathHistory::added_delay).unwrap_or_default(),
             jitter: self.of_most(PathHistory::jitter).unwrap_or_default(),
             loss_per_mille: self.of_most(loss_of).filter(|_| !Mutant::LossUnjudged.is_planted()).unwrap_or(0),

@@ -20,6 +20,7 @@ struct Path {
     is_cut: bool,
     is_peer_full: bool,
     peer_peak_kb: u64,
+    peer_delay_ms: u64,
 }
 
 const GOOD: Path = Path {
@@ -32,6 +33,7 @@ const GOOD: Path = Path {
     is_cut: false,
     is_peer_full: false,
     peer_peak_kb: 0,
+    peer_delay_ms: 0,
 };
 const QUEUED: Path = Path { is_queued: true, ..GOOD };
 const LOSSY: Path = Path { lost_of_50: 3, ..GOOD };
@@ -69,7 +71,8 @@ fn findings(phases: &[Phase<'_>]) -> String {
                 pings.push((node, round_trip + Duration::from_millis(step % 2 * path.late_ms)));
                 *incoming += counts(path.is_incoming);
                 let peaks = PeakRates { all: 1000 * path.peer_peak_kb, from_nodes: 500 * path.peer_peak_kb };
-                quality.on_pong(node, PeerReport { peaks, is_port_full: path.is_peer_full, packets: *incoming });
+                let delay = Duration::from_millis(path.peer_delay_ms);
+                quality.on_pong(node, PeerReport { peaks, is_port_full: path.is_peer_full, packets: *incoming, delay });
             }
             quality.add(traffic);
             now += REPORT_INTERVAL;
@@ -105,6 +108,10 @@ fn loss_counts_on_most_paths_in_either_direction() {
 fn full_port_at_either_end_explains_delay_and_loss() {
     let overflowing = Path { is_queued: true, lost_of_50: 5, late_ms: 60, ..FAR };
     assert_eq!(findings(&[USUAL, (60, (800, 800), &[overflowing; 2]), (9, (0, 1), &[GOOD; 2])]), "");
+    let after =
+        |before: Path, rate| findings(&[(1, (0, 1), &[GOOD; 2]), (9, (800, 800), &[before; 2]), (20, rate, &[FAR; 2])]);
+    assert_eq!(after(FAR, (650, 650)), "", "it has never carried more without a queue");
+    assert_eq!(after(GOOD, (650, 650)), "far", "it has");
     let hopeless = Path { lost_of_50: 10, ..overflowing };
     assert_eq!(findings(&[USUAL, (60, (800, 800), &[hopeless; 2])]), "loss");
     let at_peer = Path { is_peer_full: true, is_queued: false, ..overflowing };
@@ -123,6 +130,8 @@ fn delay_is_distance_unless_images_may_cause_it() {
     assert_eq!(findings(&[USUAL, (9, (400, 400), &[Path { late_ms: 20, ..FAR }; 2])]), "delayed, far");
     assert_eq!(findings(&[USUAL, (9, (400, 400), &[Path { is_queued: true, ..FAR }; 2])]), "delayed, far");
     assert_eq!(findings(&[USUAL, (9, (400, 400), &[Path { lost_of_50: 1, ..FAR }; 2])]), "delayed, far");
+    let like_all = Path { is_queued: true, peer_delay_ms: 70, ..FAR };
+    assert_eq!(findings(&[USUAL, (9, (400, 400), &[like_all; 2])]), "far", "all paths have grown");
     let idle = Path { has_images: false, ..FAR };
     let idle_near = Path { has_images: false, ..GOOD };
     assert_eq!(findings(&[(9, (0, 1), &[idle_near; 2]), (9, (0, 1), &[idle; 2]), (9, (9, 9), &[FAR; 2])]), "far");

@@ -4,6 +4,7 @@
 //! clients count, and those of other programs do not.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 use proto::time::micros;
@@ -13,6 +14,8 @@ use crate::io::traffic::NetworkBytes;
 
 /// The number of samples over which a rate is averaged.
 const SAMPLES: usize = 4;
+/// The round trips may show a queue this many samples late.
+const QUEUE_LATE_SAMPLES: usize = 2;
 /// Each sample reduces the peaks by one part in this many, which halves them in about an hour.
 const FADING_PART: u64 = 10_000;
 /// Pings and heartbeats alone fill no port. In bytes per second.
@@ -33,19 +36,37 @@ pub(super) struct PortRates {
     average: NetworkBytes,
     newest: NetworkBytes,
     peaks: NetworkBytes,
+    /// The most that it has carried without a queue. That much cannot fill it.
+    unqueued_peaks: NetworkBytes,
+    /// The samples in a row that showed no queue.
+    unqueued_samples: usize,
 }
 
 impl PortRates {
-    /// Adds what the port has carried within `length`. The peaks of a node that is avoided do not fade.
+    /// Adds what the port has carried within `length`. The peaks of a node that is avoided do not fade. Call `on_queue`
+    /// next, if there is one.
     pub fn add(&mut self, length: Duration, carried: NetworkBytes, is_avoided: bool) {
-        self.samples.truncate(SAMPLES - 1);
+        // A queue shows only after the bytes that fill it, so the samples just before it do not count.
+        if self.unqueued_samples >= SAMPLES + QUEUE_LATE_SAMPLES {
+            self.unqueued_peaks =
+                self.unqueued_peaks.max(self.rate_over(QUEUE_LATE_SAMPLES..SAMPLES + QUEUE_LATE_SAMPLES));
+        }
+        self.unqueued_samples += 1;
+        self.samples.truncate(SAMPLES + QUEUE_LATE_SAMPLES - 1);
         self.samples.push_front((length, carried));
         if !is_avoided {
-            self.peaks = self.peaks.map(|peak| peak - peak / FADING_PART);
+            let fade = |peak: u64| peak - peak / FADING_PART;
+            self.peaks = self.peaks.map(fade);
+            self.unqueued_peaks = self.unqueued_peaks.map(fade);
         }
-        self.average = self.rate_over(SAMPLES);
-        self.newest = self.rate_over(1);
+        self.average = self.rate_over(0..SAMPLES);
+        self.newest = self.rate_over(0..1);
         self.peaks = self.peaks.max(self.average);
+    }
+
+    /// The round trips show a queue, or are not known.
+    pub fn on_queue(&mut self) {
+        self.unqueued_samples = 0;
     }
 
     /// In the busier direction. A burst counts at once.
@@ -58,12 +79,14 @@ impl PortRates {
         PeakRates { all: self.peaks.received.max(self.peaks.sent), from_nodes: self.peaks.from_nodes }
     }
 
-    /// Whether one direction carries three quarters of its peak, or all of it just now. An uplink may be thinner than
-    /// its downlink.
+    /// Whether one direction carries enough to fill it: three quarters of its peak, and about as much as it ever has
+    /// without a queue, or a burst well above its peak. An uplink may be thinner than its downlink.
     pub fn is_near_peak(&self) -> bool {
         let is_near = |direction: fn(NetworkBytes) -> u64| {
-            let peak = direction(self.peaks);
-            direction(self.average) >= IDLE_RATE.max(peak - peak / 4) || direction(self.newest) >= IDLE_RATE.max(peak)
+            let peak = direction(self.peaks).max(IDLE_RATE);
+            let unqueued = direction(self.unqueued_peaks);
+            let rate_min = IDLE_RATE.max(peak - peak / 4).max(unqueued - unqueued / 10);
+            direction(self.average) >= rate_min || direction(self.newest) >= peak + peak / 4
         };
         is_near(|bytes| bytes.received) || is_near(|bytes| bytes.sent)
     }
@@ -80,10 +103,10 @@ impl PortRates {
         rate < peaks.all / 2 && rate < peaks.from_nodes
     }
 
-    fn rate_over(&self, samples: usize) -> NetworkBytes {
+    fn rate_over(&self, ages: Range<usize>) -> NetworkBytes {
         let mut bytes = NetworkBytes::default();
         let mut total = Duration::ZERO;
-        for (length, carried) in self.samples.iter().take(samples) {
+        for (length, carried) in self.samples.iter().take(ages.end).skip(ages.start) {
             bytes += *carried;
             total += *length;
         }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use proto::ids::NodeId;
 use proto::peer::{ClockReading, PeerMessage};
-use proto::time::Timestamp;
+use proto::time::{Timestamp, micros};
 
 use super::path_history::PeerReport;
 use crate::group::consensus::group_address;
@@ -74,8 +74,8 @@ impl Reachability {
         }
     }
 
-    /// Sends a round of pings when one is due.
-    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
+    /// Sends a round of pings when one is due. `slack` tells how much longer congestion may delay a node's answer.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, slack: impl Fn(NodeId) -> Duration) {
         if cx.now.mono < self.round_due {
             return;
         }
@@ -99,7 +99,10 @@ impl Reachability {
             *node != cx.me.node
                 && ring.member(*node).is_some_and(|member| probe.suspect_rounds > 0 || member.up && probe.missed > 0)
         });
-        let silent = self.probes.iter().filter(|(_, probe)| probe.missed >= MISSED_MIN);
+        let silent = self.probes.iter().filter(|(node, probe)| {
+            let is_overdue = ROUND_INTERVAL * probe.missed.into() >= ROUND_INTERVAL * MISSED_MIN.into() + slack(**node);
+            is_overdue || probe.missed >= MISSED_MIN && self.unreached.contains(node)
+        });
         let unreached: BTreeSet<NodeId> = silent.map(|(node, _)| *node).collect();
         if unreached != *self.unreached {
             self.unreached = Arc::new(unreached);
@@ -138,7 +141,7 @@ impl Reachability {
         let answers =
             |node: &NodeId| self.probes.get(node).is_some_and(|probe| probe.has_answered && probe.missed <= 1);
         missing.retain(|node| is_no_worse && answers(node));
-        let PeerReport { peaks, is_port_full, packets } = report;
+        let PeerReport { peaks, is_port_full, packets, delay } = report;
         let pong = PeerMessage::Pong {
             reached: missing,
             peak: peaks.all,
@@ -147,6 +150,7 @@ impl Reachability {
             is_port_full,
             packets_sent: packets.sent,
             packets_lost: packets.lost,
+            delay_us: micros(delay),
         };
         cx.send(group_address(from), pong);
         if self.unreached.contains(&from) {
