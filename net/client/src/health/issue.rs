@@ -627,7 +627,9 @@ impl HealthIssue {
                 node.0
             ),
             Self::Silent { .. } => "start it again, or check the network to it",
-            Self::CountsAsDown { .. } => "if that lasts, check that the other nodes reach its advertise_peer",
+            Self::CountsAsDown { .. } => {
+                "if that lasts, check its network, and that the other nodes reach its advertise_peer"
+            }
             Self::Cut { .. } => "check the network between their peer ports, in both directions",
             Self::Stalled { .. } => {
                 "check the nodes' logs, disks and peer ports; if they are fine, restart that node. No accepted image is lost"
