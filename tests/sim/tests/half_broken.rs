@@ -61,6 +61,15 @@ fn one_outage_marks_nobody() {
     run(1).one_outage_marks_nobody();
 }
 
+/// With this seed, paths come and go during one outage.
+#[test]
+fn one_outage_counts_once() {
+    let all = RunLimits { unequal: true, volumes: true, pools: true, visitors: true, ..RunLimits::FULL };
+    if let Err(failure) = try_run(27_011_287, RunLimits { history: true, bundles: true, ..all }) {
+        panic!("{}", failure.text);
+    }
+}
+
 #[test]
 fn node_that_loses_packets_is_avoided_until_it_is_mended() {
     run(1).lossy_leader_is_avoided();

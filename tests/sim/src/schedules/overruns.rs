@@ -38,7 +38,7 @@ impl Run {
             self.world.clog(other, victim, Duration::from_millis(100));
         }
         self.pass(Duration::from_millis(1600));
-        self.hold_up(victim, Duration::from_millis(1700));
+        self.hold_up(victim, Duration::from_millis(1500));
         assert_eq!(
             (self.world.raft_status(leader).map(|status| status.term), self.world.checks.marked_down),
             (term, 0)

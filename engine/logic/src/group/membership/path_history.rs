@@ -163,6 +163,11 @@ impl PathHistory {
         self.idle_samples >= SAMPLES_MAX
     }
 
+    /// Whether the newest sample had an acknowledgement.
+    pub fn is_acknowledged(&self) -> bool {
+        self.unacknowledged_samples == 0
+    }
+
     /// Whether it has had an acknowledgement lately.
     pub fn is_alive(&self) -> bool {
         self.unacknowledged_samples < RECENT_SAMPLES

@@ -193,10 +193,13 @@ impl PathQuality {
     /// One outage is no reason to expect another. Each return gives a node inboxes and images, and each loss then
     /// delays them.
     fn count_outages(&mut self, now: Timestamp) {
-        let is_out = self.of_most(|path| Some(path.is_out())) == Some(true);
-        let was_out = std::mem::replace(&mut self.is_out, is_out);
-        if is_out
-            && !was_out
+        if self.is_out {
+            // Paths come and go meanwhile, so only acknowledgements end an outage.
+            self.is_out = self.of_most(|path| Some(path.is_acknowledged())) != Some(true);
+            return;
+        }
+        self.is_out = self.of_most(|path| Some(path.is_out())) == Some(true);
+        if self.is_out
             && let Some(before) = self.last_outage_at.replace(now)
             && now - before <= OUTAGES_APART_MAX
         {

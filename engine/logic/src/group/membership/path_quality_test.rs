@@ -179,6 +179,8 @@ fn only_two_outages_within_a_minute_count() {
     assert_eq!(findings(&[USUAL, out, well(6), out]), "flapping");
     assert_eq!(findings(&[USUAL, out, well(70), out]), "");
     assert_eq!(findings(&[USUAL, out, out, out, well(30)]), "", "one long outage");
+    let half_back = (4, (0, 1), &[CUT, GOOD][..]);
+    assert_eq!(findings(&[USUAL, out, half_back, out]), "", "it never ended");
     let of_first = (4, (0, 1), &[CUT, GOOD][..]);
     let of_second = (4, (0, 1), &[GOOD, CUT][..]);
     assert_eq!(findings(&[USUAL, of_first, of_second, of_first, of_second]), "", "the others fail in turn");
