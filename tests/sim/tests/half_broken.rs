@@ -88,6 +88,13 @@ fn any_fault_of_a_network_costs_about_as_much_as_a_dead_node() {
 }
 
 #[test]
+fn leader_whose_round_trips_outlast_an_election_hands_over() {
+    for seed in 1..=4 {
+        run(seed).leader_behind_the_worst_paths_hands_over();
+    }
+}
+
+#[test]
 fn forgotten_connections_are_replaced() {
     run(1).node_is_half_broken(Defect::Forgotten, false);
     run(2).node_is_half_broken(Defect::ForgottenData, false);

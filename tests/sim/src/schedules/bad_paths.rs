@@ -84,6 +84,17 @@ impl Run {
         self.settle();
     }
 
+    /// With its retransmissions, a round trip takes the leader longer than Raft allows for a hand-over. The mark itself
+    /// can take longer than `REACTION_TIME` then.
+    pub fn leader_behind_the_worst_paths_hands_over(&mut self) {
+        let impairment = Impairment { loss_per_mille: 230, delay: Duration::from_millis(190), ..Impairment::default() };
+        let victim = self.begin_bad_paths(BadPath { impairment, bytes_per_second: None, is_at_leader: true });
+        self.film(FRAMES, REACTION_TIME / 2);
+        assert!(self.world.leader().is_some_and(|leader| leader != victim));
+        self.world.heal_network();
+        self.settle();
+    }
+
     /// The leader is far from the others. It leads and stores no more, but is no trouble.
     pub fn far_leader_is_used_last(&mut self) {
         let leader = self.set_up_cameras(1);

@@ -77,6 +77,7 @@ impl Elections {
         self.fail_over(raw, voters);
         if let Some(transferee) = self.transfer.on_tick(&raw.raft, &self.slow) {
             raw.transfer_leader(transferee);
+            self.transfer.hasten(&mut raw.raft, transferee);
         }
         if raw.raft.state != StateRole::Leader && raw.raft.election_elapsed == 0 {
             // This node has just campaigned. It draws a new timeout, so that two nodes do not campaign at the same time

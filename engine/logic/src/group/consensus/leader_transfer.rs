@@ -155,6 +155,16 @@ impl LeaderTransfer {
         Some(transferee)
     }
 
+    /// Raft asks the transferee to campaign once that has confirmed the whole log, and gives up after an election timeout.
+    /// Over a slow leader's paths that takes longer. But the request travels behind the entries, so it can go at once.
+    pub fn hasten(&self, raft: &mut Raft<LogStore>, transferee: u64) {
+        let last = raft.raft_log.last_index();
+        let is_in_flight = |progress: &Progress| progress.matched < last && progress.next_idx > last;
+        if self.reason == Some(HandOverReason::Slow) && raft.prs().get(transferee).is_some_and(is_in_flight) {
+            raft.send_timeout_now(transferee);
+        }
+    }
+
     /// Gives the requests to take over among `messages` their reason, as a context of one byte.
     pub fn stamp(&self, messages: &mut [RaftMessage]) {
         let Some(reason) = self.reason else { return };
