@@ -514,6 +514,15 @@ pub enum ClientRequest {
         /// Without a name: where the page begins.
         first: InboxId,
     },
+    /// Asks the leader whether a receiver may take over an inbox. It counts as waiting while it keeps asking. Only once
+    /// `Version::STANDBYS` is enabled.
+    #[wire(kind = 0x0139)]
+    StandBy {
+        /// Echoed in the reply.
+        request: RequestId,
+        /// Who asks. `None` lists those that wait.
+        standby: Option<crate::standbys::StandbyReceiver>,
+    },
 }
 
 /// See `ClientRequest::Begin`.
@@ -985,6 +994,14 @@ pub enum ClientReply {
         request: RequestId,
         /// The pools.
         page: crate::activity::ActivityPage,
+    },
+    /// Answers `StandBy`.
+    #[wire(kind = 0x0231)]
+    Standbys {
+        /// From the request.
+        request: RequestId,
+        /// Whose turn it is, or who waits.
+        standbys: crate::standbys::Standbys,
     },
 }
 

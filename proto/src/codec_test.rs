@@ -334,6 +334,7 @@ fn table_without_its_required_fields_is_refused() {
         FrameKind::RequestRepairRate,
         FrameKind::RequestFiller,
         FrameKind::RequestElections,
+        FrameKind::RequestStandBy,
         FrameKind::ReplyCredit,
         FrameKind::ReplyProbeDone,
         FrameKind::ReplyPong,
@@ -352,6 +353,8 @@ fn table_without_its_required_fields_is_refused() {
         FrameKind::PeerListening,
         FrameKind::PeerCopiesAsk,
         FrameKind::PeerCopiesTold,
+        FrameKind::PeerReceiverQuery,
+        FrameKind::PeerReceiverReport,
     ];
     assert_eq!(accepted, all_zero);
     assert!(decode_record(meta).is_err());

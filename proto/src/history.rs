@@ -297,4 +297,8 @@ pub struct ForwardRecord {
     /// images into that inbox.
     #[wire(name = guest)]
     pub is_send_only: bool,
+    /// The hash of the image's key for each receiver, if one of them is an ordered pool. The leader reads them from the
+    /// image's description, which applying a record must not depend on.
+    #[wire(with = sparse)]
+    pub order_keys: Vec<u64>,
 }

@@ -4,6 +4,7 @@ use wire_derive::Wire;
 
 use crate::description::Details;
 use crate::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex};
+use crate::key_order::{KeyTurn, PoolOrder};
 use crate::pool_stages::{PoolStatus, WorkStatus};
 use crate::rules::Rules;
 
@@ -45,6 +46,8 @@ pub struct InboxStatus {
     pub erased: u64,
     /// Their part of `bytes`.
     pub erased_bytes: u64,
+    /// Set if it is a pool that is ordered by a key.
+    pub order: Option<Box<PoolOrder>>,
 }
 
 impl InboxStatus {
@@ -53,7 +56,13 @@ impl InboxStatus {
         self.images.saturating_sub(self.erased)
     }
 
-    /// Their bytes.
+    /// Whether a pool has nothing for its workers, now or later: only failed images, and those of stopped keys.
+    pub fn is_drained(&self) -> bool {
+        let stopped = self.order.as_ref().map_or(0, |order| order.stopped_images);
+        self.images == self.pool.map_or(0, |pool| pool.failed) + stopped
+    }
+
+    /// The bytes of `waiting_images`.
     pub fn waiting_bytes(&self) -> u64 {
         self.bytes.saturating_sub(self.erased_bytes)
     }
@@ -148,6 +157,8 @@ pub struct WaitingImage {
     /// The highest number of an output of it that was accepted, or 0. `None` unless a worker has had it, and from a node
     /// of 0.6.0.
     pub last_output: Option<u32>,
+    /// Set while it waits in an ordered pool.
+    pub turn: Option<Box<KeyTurn>>,
 }
 
 /// An image, and the inbox in which it waits. Its place counts only there.

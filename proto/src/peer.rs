@@ -429,6 +429,20 @@ pub enum PeerMessage {
         /// Of this inbox.
         inbox: InboxId,
     },
+    /// Leader to core 0 of an inbox's home: does the inbox have a receiver? Another one stands by.
+    #[wire(kind = 0x042e)]
+    ReceiverQuery {
+        /// The inbox.
+        inbox: InboxId,
+    },
+    /// Answers `ReceiverQuery`.
+    #[wire(kind = 0x042f)]
+    ReceiverReport {
+        /// From the query.
+        inbox: InboxId,
+        /// The number of its receiver's connection at this node; 0 if it has none, or one that has fallen silent.
+        connection: u64,
+    },
     /// Leader to core 0: can you read all your copies?
     #[wire(kind = 0x042b, table = CopiesAsk)]
     CopiesQuery {
@@ -647,6 +661,11 @@ pub enum LeaderRequest {
         /// Without a name: where the page begins.
         first: InboxId,
     },
+    /// See `ClientRequest::StandBy`. It makes no record.
+    StandBy {
+        /// Who asks, if anyone.
+        standby: Option<crate::standbys::StandbyReceiver>,
+    },
 }
 
 impl LeaderRequest {
@@ -716,6 +735,8 @@ pub enum LeaderReply {
     Leased(#[wire(name = leases)] BatchLeases),
     /// Answers `Activity`.
     Activity(#[wire(name = page)] ActivityPage),
+    /// Answers `StandBy`.
+    Standbys(#[wire(name = standbys)] crate::standbys::Standbys),
 }
 
 /// A raft message, field by field (raft 0.7 `eraftpb::Message`), never protobuf.

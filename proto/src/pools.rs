@@ -7,6 +7,7 @@ use crate::ids::{InboxId, InboxSeq};
 use crate::inboxes::WaitingImage;
 pub use crate::pool_stages::{PoolStage, PoolStatus, REASON_LEASE_EXPIRED, WorkStatus};
 use crate::rules::Rules;
+use crate::versions::Version;
 
 /// Places in one change, and images that one record moves or deletes.
 // With more, one request could stall every node.
@@ -28,6 +29,8 @@ pub struct PoolPlace {
     pub inbox: InboxId,
     /// The image's place.
     pub place: InboxSeq,
+    /// In an ordered pool: the result counts only while the worker of this `WorkerInfo::id` has the image. 0 for any.
+    pub worker: u64,
 }
 
 /// Why a worker gives an image back.
@@ -72,6 +75,9 @@ pub enum InboxAction {
         /// See `ClientRequest::Register`.
         #[wire(with = sparse)]
         seal: String,
+        /// See `PoolOrder::by`. A new pool is ordered by this, and a known one must be. Empty for no demand.
+        #[wire(with = sparse)]
+        order_by: String,
     },
     /// Gives a lease an image, unless it has or had one.
     Lease {
@@ -92,7 +98,8 @@ pub enum InboxAction {
         /// How long it lasts from now; 0 for the pool's time.
         lease_ms: u64,
     },
-    /// Finishes these images, whoever holds them. Those that no worker has tried stay.
+    /// Finishes these images, whoever holds them. Those that no worker has tried stay, and in an ordered pool those
+    /// that are out of turn.
     Done {
         /// At most `PLACES_MAX`.
         places: Vec<InboxSeq>,
@@ -132,6 +139,16 @@ impl InboxAction {
     /// Whether it names rules or a public key.
     pub(crate) fn changes_settings(&self) -> bool {
         matches!(self, InboxAction::Configure { rules, seal, .. } if *rules != Rules::default() || !seal.is_empty())
+    }
+
+    /// The oldest version that applies it correctly.
+    pub(crate) fn min_version(&self) -> Version {
+        match self {
+            InboxAction::Configure { rules, order_by, .. } if !order_by.is_empty() || rules.stops_key.is_some() => {
+                Version::ORDERED_POOLS
+            }
+            _ => Version::BASE,
+        }
     }
 
     /// Whether workers send this action for each image.

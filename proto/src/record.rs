@@ -306,6 +306,8 @@ pub struct Ready {
     pub routed: Option<Box<Routed>>,
     /// See `Begin::output`.
     pub output: Option<Box<OutputRef>>,
+    /// See `PoolPlace::worker`.
+    pub worker: u64,
 }
 
 impl Ready {

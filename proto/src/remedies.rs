@@ -164,6 +164,23 @@ pub fn not_a_pool(name: &str) -> String {
     )
 }
 
+/// Why a name cannot be ordered as asked. `found` is what it is ordered by.
+pub fn other_order(name: &str, found: Option<&str>) -> String {
+    let state = found.map_or_else(|| "is not ordered by a key".to_owned(), |by| format!("is ordered by {by}"));
+    format!(
+        "{name:?} {state}: only a pool's first registration can set that, with `--pool --order-by`. Choose a new \
+         name, or unregister this one once it is empty"
+    )
+}
+
+/// Why an ordered pool gives no lease for a chosen place.
+pub fn out_of_turn(name: &str) -> String {
+    format!(
+        "{name:?} is ordered by a key, so only its failed images can be chosen by their place: take the next image, as \
+         `helio work` does"
+    )
+}
+
 /// Why a pool refuses what only an ordered inbox can do.
 pub fn is_a_pool(name: &str) -> String {
     format!("{name:?} is a pool: its images are leased and finished one by one, as `helio work` does")

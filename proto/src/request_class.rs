@@ -133,6 +133,9 @@ impl ClientRequest {
             // The node leaves out the pools that the key may not read.
             Self::Activity { request, name, .. } if name.is_empty() => (Some(request), Leader, Right::Any),
             Self::Activity { request, name, .. } => (Some(request), Leader, Right::Read(name)),
+            Self::StandBy { request, standby: Some(standby) } => (Some(request), Work, Right::Receive(&standby.name)),
+            // The node leaves out the inboxes that the key may not read.
+            Self::StandBy { request, standby: None } => (Some(request), Work, Right::Any),
             Self::Timelines { request, is_whole } => (Some(request), query(*is_whole, Applied), Right::Any),
             Self::Elections { request } => (Some(request), Query(CommittedIfLeader), Right::Any),
             Self::ChangeRoute { request, .. } => (Some(request), Leader, Right::Administer),

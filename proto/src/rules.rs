@@ -32,6 +32,8 @@ pub struct Rules {
     pub attempts: Option<u32>,
     /// The wait after the first attempt. Each further one is four times as long.
     pub delay_ms: Option<u64>,
+    /// In an ordered pool, an image that fails for good stops its key. Otherwise it is set aside, and the key goes on.
+    pub stops_key: Option<bool>,
 }
 
 impl Rules {
@@ -50,6 +52,7 @@ impl Rules {
             attempt_ms: either(change.attempt_ms, self.attempt_ms),
             attempts: either(change.attempts, self.attempts),
             delay_ms: either(change.delay_ms, self.delay_ms),
+            stops_key: either(change.stops_key, self.stops_key),
         }
     }
 
@@ -104,7 +107,9 @@ impl Rules {
 
     /// Whether one of them means something only for a pool.
     pub fn is_for_pool(&self) -> bool {
-        self.lease_ms.or(self.attempt_ms).or(self.delay_ms).is_some() || self.attempts.is_some()
+        self.lease_ms.or(self.attempt_ms).or(self.delay_ms).is_some()
+            || self.attempts.is_some()
+            || self.stops_key.is_some()
     }
 
     /// Whether the cluster deletes images by itself.
@@ -115,6 +120,11 @@ impl Rules {
     /// Whether a full inbox loses its oldest images.
     pub fn is_dropping(&self) -> bool {
         self.drops_oldest == Some(true)
+    }
+
+    /// Whether a failed image stops its key.
+    pub fn is_stopping_keys(&self) -> bool {
+        self.stops_key == Some(true)
     }
 
     /// `lease_ms`, or its default.

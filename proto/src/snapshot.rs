@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! head; routes by name; grants by key; inboxes by id; sessions by id; images that sessions remember, by id;
-//! images of pools that are not fresh, by place; their outputs by place and number; spent leases by id;
+//! images of pools that are not fresh, by place; their outputs by place and number;
+//! the keys of ordered pools by hash; their images by place; spent leases by id;
 //! dedup records by key; events by record; finishers by place; undelivered images by record
 //! ```
 //! A piece has items of one or more of these lists. The images that wait in an inbox are not listed again: they are the
@@ -98,6 +99,12 @@ pub struct SnapshotPiece {
     /// The accepted outputs of the images in `attempted`. Empty before version 14.
     #[wire(with = sparse)]
     pub outputs: Vec<OutputItem>,
+    /// The keys of ordered pools. Empty before version 14.
+    #[wire(with = sparse)]
+    pub order_keys: Vec<OrderKeyItem>,
+    /// The images of ordered pools.
+    #[wire(with = sparse)]
+    pub ordered_places: Vec<OrderedPlaceItem>,
 }
 
 /// See `SnapshotPiece::head`.
@@ -226,6 +233,9 @@ pub struct InboxItem {
     pub last: InboxSeq,
     /// In a root: the bytes of the images that wait.
     pub bytes: u64,
+    /// See `PoolOrder::by`. Empty unless it is an ordered pool.
+    #[wire(with = sparse)]
+    pub order_by: String,
 }
 
 /// A sender's session.
@@ -360,6 +370,38 @@ pub struct OutputItem {
     pub number: u32,
     /// A checksum of its bytes, description and receivers.
     pub content: u64,
+}
+
+/// A key of an ordered pool.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = snapshot::OrderKey)]
+pub struct OrderKeyItem {
+    /// The pool.
+    pub inbox: InboxId,
+    /// See `order_key_hash`.
+    pub key: u64,
+    /// The `WorkerInfo::owner` that has leased its images last; 0 if none has, or if that lease ran out.
+    pub owner: u64,
+    /// When it was last leased, or began to wait or to be without images; by log time.
+    pub since_ms: u64,
+    /// The highest place that a worker has finished.
+    pub finished: InboxSeq,
+    /// The owner has finished that place, and nothing has failed since.
+    pub is_unbroken: bool,
+}
+
+/// An image of an ordered pool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
+#[wire(table = snapshot::OrderedPlace)]
+pub struct OrderedPlaceItem {
+    /// The pool.
+    pub inbox: InboxId,
+    /// Its place.
+    pub place: InboxSeq,
+    /// See `order_key_hash`.
+    pub key: u64,
+    /// It has failed, and its key has gone on without it.
+    pub is_set_aside: bool,
 }
 
 /// Who has finished a retained image, under a lease that named its place.

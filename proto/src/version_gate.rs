@@ -17,6 +17,7 @@ impl RecordBody {
             RecordBody::ChangeHistory(change) => change.min_version(),
             // A timeline's election needs no gate: until that version is enabled, no state keeps it.
             RecordBody::Elected { .. } => Version::ELECTIONS,
+            RecordBody::ChangeInbox(change, _) => change.body.min_version(),
             RecordBody::Far { .. } => Version::PATHS,
             _ => Version::BASE,
         }
@@ -55,6 +56,7 @@ impl LeaderRequest {
             | LeaderRequest::Copied(..)
             | LeaderRequest::ReplaceHolder(_)
             | LeaderRequest::Activity { .. }
+            | LeaderRequest::StandBy { .. }
             | LeaderRequest::SignIn(_) => false,
         }
     }
@@ -64,6 +66,8 @@ impl LeaderRequest {
         match self {
             LeaderRequest::ChangeCluster(ClusterChange::Require(version)) => *version,
             LeaderRequest::ChangeHistory(change) => change.min_version(),
+            LeaderRequest::ChangeInbox(change, _) => change.body.min_version(),
+            LeaderRequest::StandBy { .. } => Version::STANDBYS,
             LeaderRequest::Forward(forwarding) if crate::links::is_outbox(&forwarding.name) => Version::SETTING_ASIDE,
             _ => Version::BASE,
         }

@@ -32,6 +32,10 @@ impl Version {
     pub const PATHS: Version = Version(14);
     /// Small images travel in bundles.
     pub const BUNDLES: Version = Version(14);
+    /// Pools can be ordered by a key.
+    pub const ORDERED_POOLS: Version = Version(14);
+    /// Receivers can stand by.
+    pub const STANDBYS: Version = Version(14);
     /// This program.
     pub const CURRENT: Version = Version(PROTOCOL_VERSION_MAX);
 

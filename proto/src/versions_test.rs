@@ -14,15 +14,19 @@ const KINDS_OF_BASE: [RangeInclusive<u16>; 6] =
 const RECORDS_OF_BASE: RangeInclusive<u8> = 1..=39;
 
 /// Every later kind of frame, and why a program of 0.6.0 never gets it.
-const LATER_KINDS: [(FrameKind, &str); 8] = [
+const LATER_KINDS: [(FrameKind, &str); 12] = [
     (FrameKind::RequestBundle, "a sender sends it only if its welcome names `Version::BUNDLES`"),
     (FrameKind::RequestSelfTest, "a client sends it only once `Version::SELF_TEST` is enabled"),
     (FrameKind::RequestFiller, "a node sends it only after a hello that needs `Version::SELF_TEST`"),
     (FrameKind::RequestElections, "a client sends it only once `Version::ELECTIONS` is enabled"),
+    (FrameKind::RequestStandBy, "a client sends it only once `Version::STANDBYS` is enabled"),
     (FrameKind::ReplyAcceptedBundle, "it answers only a bundle"),
     (FrameKind::ReplySelfTested, "it answers only that request"),
     (FrameKind::ReplyElections, "it answers only that request"),
+    (FrameKind::ReplyStandbys, "it answers only that request"),
     (FrameKind::PeerStoreBundle, "an ingest sends it only once `Version::BUNDLES` is enabled"),
+    (FrameKind::PeerReceiverQuery, "the leader sends it only for a `StandBy`"),
+    (FrameKind::PeerReceiverReport, "it answers only that query"),
 ];
 
 #[test]

@@ -2,11 +2,14 @@
 
 use wire_derive::Wire;
 
+use crate::checksum::crc64;
 use crate::ids::NodeId;
 use crate::timelines::ImageProof;
 
 /// Bytes of a worker's name.
 pub const WORKER_NAME_BYTES_MAX: usize = 64;
+/// See `WorkerInfo::owner`.
+pub const ANONYMOUS_OWNER: u64 = 1;
 
 /// The worker that makes a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
@@ -34,12 +37,28 @@ pub struct WorkerInfo {
     /// With `Lease`, unless it is 0: among the oldest images, it gets those first that this node holds. The leader sets
     /// it.
     pub near: NodeId,
+    /// A random number by which an ordered pool tells this worker from its namesakes. Unless it is 0, a batch may have
+    /// several images of one key, and the worker must heed `KeyTurn::is_ahead`.
+    pub session: u64,
+    /// With `Lease` in an ordered pool: the hashes of the keys whose images it gets, in this order. The leader sets them.
+    #[wire(with = sparse)]
+    pub keys: Vec<u64>,
 }
 
 impl WorkerInfo {
     /// A worker of that name, after so many failed attempts in a row.
     pub fn new(name: &str, failures: u32) -> WorkerInfo {
         WorkerInfo { name: name.to_owned(), failures, ..WorkerInfo::default() }
+    }
+
+    /// Identifies it in an ordered pool. 0 if it has neither a session nor a name.
+    pub fn id(&self) -> u64 {
+        if self.session != 0 || self.name.is_empty() { self.session } else { crc64(self.name.as_bytes()) }
+    }
+
+    /// Who owns the keys that it gets. All workers without an id count as one.
+    pub fn owner(&self) -> u64 {
+        self.id().max(ANONYMOUS_OWNER)
     }
 }
 

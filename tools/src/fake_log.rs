@@ -114,5 +114,6 @@ pub fn ready(session: u64, sequence: u64, receivers: &[u64]) -> RecordBody {
         input: None,
         routed: None,
         output: None,
+        worker: 0,
     })
 }

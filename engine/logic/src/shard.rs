@@ -463,6 +463,7 @@ impl ShardStages {
             }
             return;
         }
+        self.delivery.on_message(cx, conn);
         let kind = message.class().kind;
         let fault = self.clients.authorize(cx, conn, &message);
         let must_wait = fault.as_ref().is_some_and(|rejection| rejection.refusal.is_transient());
@@ -580,6 +581,9 @@ impl ShardStages {
             ClientRequest::RepairRate { request, bytes_per_second } => {
                 self.clients.forward_to_leader(cx, conn, request, LeaderRequest::RepairRate { bytes_per_second });
             }
+            ClientRequest::StandBy { request, standby } => {
+                self.clients.forward_to_leader(cx, conn, request, LeaderRequest::StandBy { standby });
+            }
             ClientRequest::Activity { request, name, first } => {
                 self.clients.forward_to_leader(cx, conn, request, LeaderRequest::Activity { name, first });
             }
@@ -669,6 +673,8 @@ impl ShardStages {
             | PeerMessage::CopiesQuery { .. }
             | PeerMessage::CopiesReply { .. }
             | PeerMessage::Listening { .. }
+            | PeerMessage::ReceiverQuery { .. }
+            | PeerMessage::ReceiverReport { .. }
             | PeerMessage::Lag { .. }
             | PeerMessage::Compare(_)
             | PeerMessage::Ping { .. }
@@ -908,6 +914,7 @@ impl ShardStages {
             | CoreNote::HoldersQuery { .. }
             | CoreNote::InboxSubscribe { .. }
             | CoreNote::InboxPull { .. }
+            | CoreNote::InboxSilence { .. }
             | CoreNote::InboxUnsubscribe { .. }
             | CoreNote::InboxEndQuery { .. }
             | CoreNote::Report(_)

@@ -119,6 +119,7 @@ fn record(index: u64) -> Option<Record> {
             input: None,
             routed: None,
             output: None,
+            worker: 0,
         }),
     };
     Some(Record { time_ms: 1_763_800_000_000 + index, behind_s: 0, body, by: None })

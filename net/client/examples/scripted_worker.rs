@@ -1,6 +1,6 @@
 //! A worker, or a receiver, that runs until SIGTERM. Its function does what the name of each image says.
 //!
-//! `tests/workers` runs it beside the same program in other languages; `stage.py` there explains the steps and the environment.
+//! `tests/workers` runs it beside the same program in other languages; `scenario.py` there explains the steps and the environment.
 
 use std::error::Error;
 use std::fs::OpenOptions;
@@ -111,6 +111,10 @@ fn handle(job: &Job, bytes: Vec<u8>) -> Result<Outcome, Fault> {
             "empty" => return Ok(Outcome::result(Vec::new())),
             "huge" => return Ok(Outcome::result(vec![0; 2 << 20])),
             "label" => outcome = outcome.label("score", 0.9).label("ok", true).label("line", 4),
+            "turn" => {
+                let key = job.order_key().unwrap_or_default();
+                outcome = outcome.label("turn", format!("{key},{},{}", u8::from(job.begins_key), std::process::id()));
+            }
             "told" => outcome = serde_json::from_slice::<Map<_, _>>(&bytes)?.iter().fold(outcome, labelled),
             "unlabel" => outcome = outcome.remove_label("line").remove_label("absent"),
             "facts" => return Ok(Outcome::result(facts_of(job).to_string().into())),

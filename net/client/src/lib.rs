@@ -76,10 +76,12 @@ pub use proto::activity::{PoolActivity, WorkerActivity};
 pub use proto::audit::{AuditEvent, AuditPage, Author};
 pub use proto::description::{Description, Details, DetailsError};
 pub use proto::history::{Forwarded, InboxHistory, Retention};
+pub use proto::key_order::PoolOrder;
 pub use proto::query::{Fate, Findings, FoundImage, Query, Whereabouts};
 pub use proto::reasons::Reason;
 pub use proto::routes::{Route, RouteRule, RouteSender, RouteStatus};
 pub use proto::rules::Rules;
+pub use proto::standbys::StandbyReceiver;
 
 #[doc(inline)]
 pub use self::{
@@ -136,6 +138,7 @@ pub use self::{
     sending::sender::{PendingTrack, Track, TrackState},
     working::job::LeaseGrant,
     working::raw_batch::RawBatch,
+    working::worker::default_name,
 };
 
 #[cfg(feature = "tokio")]

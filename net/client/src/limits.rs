@@ -194,6 +194,15 @@ const _: () = assert!(micros(BACKOFF_FIRST) <= micros(BACKOFF_MAX) && micros(PIN
 /// A node answers `ClientRequest::Received` before it counts as silent.
 const _: () = assert!((RECEIVED_WAIT_MS_MAX as u64 + 1000) * 1000 < micros(REQUEST_RETRY));
 
+/// How often a receiver that stands by asks for its turn.
+pub(crate) const STANDBY_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A receiver that gets a large image, and so has nothing to say, still speaks this often. One that stands by would
+/// replace it after twice this time.
+pub(crate) const RECEIVER_PING_INTERVAL: Duration = Duration::from_secs(5);
+/// A cluster whose nodes all run a version has enabled it within this time.
+pub(crate) const ENABLING_TIME_MAX: Duration = Duration::from_secs(10);
+/// How often a client looks whether it has.
+pub(crate) const ENABLING_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a worker looks whether its lease must be renewed. The shortest lease lasts a second.
 pub const RENEWAL_POLL_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `session`, `actions`, `job` | leasing, renewing and finishing; their inputs and actions; a leased image |
 //! | `prefetch`, `status`, `lease_proofs` | how much to lease; backoff after failures; which image each lease had |
+//! | `key_order` | which prefetched images of an ordered pool may run |
 //! | `exclusive_lock`, `job_guard` | runs a suspected poison image alone |
 //! | `worker`, `background`, `retry` | the calls of a program; the renewer and the prefetcher; outages |
 //! | `outcome`, `lineage`, `content_type`, `upload` | what a job returns, how that is described, and how it is sent |
@@ -18,6 +19,7 @@ pub(crate) mod content_type;
 pub(crate) mod exclusive_lock;
 pub(crate) mod job;
 pub(crate) mod job_guard;
+mod key_order;
 pub(crate) mod lease_proofs;
 pub(crate) mod lineage;
 pub(crate) mod mutant;
@@ -31,7 +33,7 @@ pub(crate) mod status;
 pub(crate) mod upload;
 pub mod worker;
 
-pub use self::actions::{Goal, JobActivity, JobEnd, PoolRequest, PrefetchAction, Signals, WorkerAction};
+pub use self::actions::{Commit, Goal, JobActivity, JobEnd, PoolRequest, PrefetchAction, Signals, WorkerAction};
 pub use self::exclusive_lock::{ExclusiveLock, JobPermit};
 pub use self::job::PoolId;
 pub use self::mutant::WorkerMutant;

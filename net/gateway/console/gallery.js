@@ -152,7 +152,7 @@ function totalsOf({ name, isHistory, history, state }) {
   const address = `#/inboxes/${encodeURIComponent(name)}`;
   const retained = history?.retained.images ?? 0;
   if (isHistory) return [`History: ${counted(retained, "image")} · ${bytes(history?.retained.bytes)} · `, el("a", { href: address }, `${count(waiting)} waiting`)];
-  const stages = [[pool?.leased, "in work"], [pool?.failed, "failed"]].filter(([number]) => number).map(([number, word]) => `${count(number)} ${word}`);
+  const stages = [[pool?.leased, "in work"], [pool?.failed, "failed"], [pool?.order?.stopped_images, "behind a stopped key"]].filter(([number]) => number).map(([number, word]) => `${count(number)} ${word}`);
   const link = retained ? [" · ", el("a", { href: `${address}?state=received` }, `${count(retained)} in history`)] : [];
   return [[counted(waiting, "image"), bytes(size), ...stages].join(" · "), ...link];
 }

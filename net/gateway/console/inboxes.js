@@ -70,7 +70,7 @@ export function inboxTable(inboxes) {
     const load = loadOf(inbox);
     return [
       el("a", { href: address }, inbox.name),
-      `${inbox.pool ? "pool" : "ordered"}${inbox.key ? ", sealed" : ""}`,
+      `${inbox.pool ? "pool" : "ordered"}${inbox.pool?.order ? ` by ${inbox.pool.order.by}` : ""}${inbox.key ? ", sealed" : ""}`,
       el("span", {}, inbox.is_full ? el("span", { class: "badge stopped", title: "It refuses new images." }, "full") : undefined, ` ${count(load.images)}`),
       bytes(load.bytes),
       load.images && inbox.oldest_ms ? age(inbox.oldest_ms) : "–",

@@ -7,7 +7,8 @@ import { timely } from "./widgets.js";
 /** Each has up to 128 inboxes. */
 const PAGES_MAX = 32;
 
-/** @typedef {{ name: string, is_full: boolean, expired: number, pool: { failed: number } | null }} Inbox */
+/** @typedef {{ by: string, retrying_keys: number, stopped_keys: number, stopped_images: number }} Order */
+/** @typedef {{ name: string, is_full: boolean, expired: number, pool: { failed: number, order?: Order } | null }} Inbox */
 /** @typedef {{ inboxes: Inbox[], next_after?: string | null }} Listing With `next_after`, there are more. */
 
 /**

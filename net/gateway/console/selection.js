@@ -18,7 +18,8 @@ const COUNTS_MAX = 16;
  *   worker?: string | null, work?: { stage: string, attempts: number, reason: string, worker?: string | null } }} Image
  * @typedef {{ waiting: number, bytes: number, erased?: number, erased_bytes?: number }} Amounts
  * @typedef {Amounts & { inbox: string, last_place: number, is_sealed: boolean,
- *   pool: { fresh: number, leased: number, waiting: number, failed: number } | null, images: Image[], next_past: number | null }} Findings
+ *   pool: { fresh: number, leased: number, waiting: number, failed: number, order?: import("./receivers.js").Order } | null,
+ *   images: Image[], next_past: number | null }} Findings
  * @typedef {{ images: number, bytes: number, oldest_ms: number | null, retention: { for_ms: number | null, bytes: number | null } | null }} Retained
  * @typedef {{ retained: Retained, images: Image[], next_past: number | null, count: number }} History
  */

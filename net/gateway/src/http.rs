@@ -20,6 +20,7 @@ mod rules;
 mod search;
 mod send;
 mod send_bundle;
+mod standbys;
 mod watch;
 mod workers;
 
@@ -46,6 +47,7 @@ pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
         .merge(history::routes())
         .merge(events::routes())
         .merge(claims::routes())
+        .merge(standbys::routes())
         .merge(cluster::routes())
         .merge(audit::routes())
 }

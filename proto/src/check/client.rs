@@ -45,6 +45,7 @@ impl ClientRequest {
             ClientRequest::PreviewHistory { name, .. } => client_name("name", name),
             ClientRequest::Preview { name, change, .. } => client_name("name", name).and(change.check()),
             ClientRequest::RepairRate { .. } | ClientRequest::CountRefusals { .. } => Ok(()),
+            ClientRequest::StandBy { standby, .. } => standby.iter().try_for_each(|standby| standby.check()),
             ClientRequest::Activity { name, .. } => super::pools::pool_or_all(name),
             ClientRequest::Postpone { request: _, postponement } => postponement.check(),
             ClientRequest::Histories { .. } | ClientRequest::Postponed { .. } | ClientRequest::SignIn { .. } => Ok(()),
@@ -208,6 +209,7 @@ impl ClientReply {
             }
             ClientReply::Findings { request: _, findings } => findings.check(),
             ClientReply::SelfTested { speeds, .. } => length("drives", speeds.drives.len(), 0, DRIVES_MAX),
+            ClientReply::Standbys { standbys, .. } => standbys.check(),
             ClientReply::Activity { page, .. } => page.check(),
             ClientReply::Audit { page, .. } => page.check(),
             ClientReply::Missing { objects, .. } => {

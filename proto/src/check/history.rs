@@ -80,6 +80,7 @@ impl ForwardRecord {
         at_least_one("session", self.session.0)?;
         inbox(self.source.0)?;
         range("source", self.source.1.0, 1, SEQUENCE_MAX - 1)?;
+        length("order_keys", self.order_keys.len(), 0, self.receivers.len())?;
         receivers(&self.receivers)
     }
 }

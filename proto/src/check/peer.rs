@@ -99,6 +99,8 @@ impl PeerMessage {
             | PeerMessage::Lag { .. }
             | PeerMessage::CopiesQuery { .. }
             | PeerMessage::CopiesReply { .. }
+            | PeerMessage::ReceiverQuery { .. }
+            | PeerMessage::ReceiverReport { .. }
             | PeerMessage::Listening { .. } => Ok(()),
             PeerMessage::LogRepairReply { voters: nodes, .. } => voters(nodes),
             PeerMessage::SnapshotPart { data, offset, .. } => {
@@ -197,6 +199,7 @@ impl LeaderRequest {
             LeaderRequest::EndSession { session, key: _ } => at_least_one("session", session.0),
             LeaderRequest::ChangeInbox(change, worker) => change.check_with(worker.as_deref()),
             LeaderRequest::RepairRate { .. } => Ok(()),
+            LeaderRequest::StandBy { standby } => standby.iter().try_for_each(|standby| standby.check()),
             LeaderRequest::Activity { name, first: _ } => super::pools::pool_or_all(name),
             LeaderRequest::Postpone(postponement) => postponement.check(),
             LeaderRequest::ChangeHistory(change) => change.check(),
@@ -271,6 +274,7 @@ impl LeaderReply {
                 holders(all, 0, HOLDERS_MAX)
             }
             LeaderReply::Acked { upto } => acknowledgements(upto, 0),
+            LeaderReply::Standbys(standbys) => standbys.check(),
             LeaderReply::Activity(page) => page.check(),
             LeaderReply::Leased(leases) => leases.check(),
             LeaderReply::InboxChanged(changed) => changed.check(),

@@ -2,12 +2,14 @@
 
 use super::{CheckError, at_least_one, client_name, inbox, length, range, seal};
 use crate::activity::{ACTIVITY_PAGE, ActivityPage, POOL_WORKERS_MAX};
+use crate::key_order::LEASE_KEYS_MAX;
 use crate::lease_batches::{BatchLeases, LEASE_BATCH_IMAGES_MAX};
 use crate::pools::{
     InboxAction, InboxChange, InboxChanged, LEASE_WAIT_MS_MAX, PLACES_MAX, PoolPlace, REASON_BYTES_MAX, WorkStatus,
 };
 use crate::postponed_limits::{ALL_INBOXES, Postponement};
 use crate::rules::{ATTEMPTS_MAX, KEEP_MS_MAX, LEASE_MS_MIN, Rules, WORK_MS_MAX};
+use crate::standbys::{STANDBYS_MAX, StandbyReceiver, Standbys};
 use crate::workers::{WORKER_NAME_BYTES_MAX, WorkerInfo};
 
 impl InboxChange {
@@ -15,6 +17,7 @@ impl InboxChange {
     pub fn check_with(&self, worker: Option<&WorkerInfo>) -> Result<(), CheckError> {
         range("batch", worker.map_or(0, |worker| worker.batch.into()), 0, LEASE_BATCH_IMAGES_MAX.into())?;
         length("witnesses", worker.map_or(0, |worker| worker.proofs.len()), 0, PLACES_MAX)?;
+        length("keys", worker.map_or(0, |worker| worker.keys.len()), 0, LEASE_KEYS_MAX)?;
         self.check().and(worker.map_or(Ok(()), |worker| worker_name(&worker.name)))
     }
 
@@ -25,7 +28,9 @@ impl InboxChange {
             inbox(self.inbox)?;
         }
         match &self.body {
-            InboxAction::Configure { is_pool: _, rules, seal: public } => rules.check().and(seal(public)),
+            InboxAction::Configure { is_pool: _, rules, seal: public, order_by: by } => {
+                rules.check().and(seal(public)).and(order_by(by))
+            }
             InboxAction::Lease { lease, lease_ms, place: _, done: _, wait_ms } => {
                 at_least_one("lease", *lease)?;
                 lease_time("lease_ms", *lease_ms)?;
@@ -111,6 +116,23 @@ impl ActivityPage {
             pool.workers.iter().try_for_each(|worker| worker_name(&worker.name))
         })
     }
+}
+
+impl StandbyReceiver {
+    pub(super) fn check(&self) -> Result<(), CheckError> {
+        client_name("name", &self.name).and(length("receiver", self.receiver.len(), 1, WORKER_NAME_BYTES_MAX))
+    }
+}
+
+impl Standbys {
+    pub(super) fn check(&self) -> Result<(), CheckError> {
+        length("waiting", self.waiting.len(), 0, STANDBYS_MAX)?;
+        self.waiting.iter().try_for_each(StandbyReceiver::check)
+    }
+}
+
+pub(super) fn order_by(label: &str) -> Result<(), CheckError> {
+    if label.is_empty() { Ok(()) } else { client_name("order_by", label) }
 }
 
 pub(super) fn pool_or_all(name: &str) -> Result<(), CheckError> {

@@ -34,6 +34,8 @@ impl SnapshotPiece {
             + self.dedup_records.len()
             + self.events.len()
             + of_pools
+            + self.order_keys.len()
+            + self.ordered_places.len()
             + of_root
             + usize::from(self.route.is_some())
     }
@@ -93,6 +95,7 @@ impl InboxItem {
         internal_name("inboxes.name", &self.name)?;
         self.extra.iter().try_for_each(|extra| extra.rules.check())?;
         self.extra.iter().flat_map(|extra| extra.postponed).try_for_each(|postponed| postponed.change.check())?;
+        super::pools::order_by(&self.order_by)?;
         seal(&self.seal)
     }
 }

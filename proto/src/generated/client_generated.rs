@@ -6864,6 +6864,119 @@ impl ::core::fmt::Debug for Activity<'_> {
       ds.finish()
   }
 }
+pub enum StandByOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct StandBy<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for StandBy<'a> {
+  type Inner = StandBy<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> StandBy<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_STANDBY: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    StandBy { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args StandByArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<StandBy<'bldr>> {
+    let mut builder = StandByBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.standby { builder.add_standby(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(StandBy::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn standby(&self) -> Option<super::ids::Standby<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Standby>>(StandBy::VT_STANDBY, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for StandBy<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Standby>>("standby", Self::VT_STANDBY, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct StandByArgs<'a> {
+    pub request: u64,
+    pub standby: Option<::flatbuffers::WIPOffset<super::ids::Standby<'a>>>,
+}
+impl<'a> Default for StandByArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    StandByArgs {
+      request: 0,
+      standby: None,
+    }
+  }
+}
+
+pub struct StandByBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> StandByBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(StandBy::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_standby(&mut self, standby: ::flatbuffers::WIPOffset<super::ids::Standby<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Standby>>(StandBy::VT_STANDBY, standby);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> StandByBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    StandByBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<StandBy<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for StandBy<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("StandBy");
+      ds.field("request", &self.request());
+      ds.field("standby", &self.standby());
+      ds.finish()
+  }
+}
 }  // pub mod request
 
 #[allow(unused_imports, dead_code)]
@@ -17328,6 +17441,120 @@ impl ::core::fmt::Debug for Activity<'_> {
     let mut ds = f.debug_struct("Activity");
       ds.field("request", &self.request());
       ds.field("page", &self.page());
+      ds.finish()
+  }
+}
+pub enum StandbysOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Standbys<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Standbys<'a> {
+  type Inner = Standbys<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Standbys<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_STANDBYS: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Standbys { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args StandbysArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Standbys<'bldr>> {
+    let mut builder = StandbysBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.standbys { builder.add_standbys(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Standbys::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn standbys(&self) -> super::ids::Standbys<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Standbys>>(Standbys::VT_STANDBYS, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Standbys<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Standbys>>("standbys", Self::VT_STANDBYS, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct StandbysArgs<'a> {
+    pub request: u64,
+    pub standbys: Option<::flatbuffers::WIPOffset<super::ids::Standbys<'a>>>,
+}
+impl<'a> Default for StandbysArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    StandbysArgs {
+      request: 0,
+      standbys: None, // required field
+    }
+  }
+}
+
+pub struct StandbysBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> StandbysBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Standbys::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_standbys(&mut self, standbys: ::flatbuffers::WIPOffset<super::ids::Standbys<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Standbys>>(Standbys::VT_STANDBYS, standbys);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> StandbysBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    StandbysBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Standbys<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Standbys::VT_STANDBYS,"standbys");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Standbys<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Standbys");
+      ds.field("request", &self.request());
+      ds.field("standbys", &self.standbys());
       ds.finish()
   }
 }

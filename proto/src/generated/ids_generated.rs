@@ -2487,6 +2487,7 @@ impl<'a> Rules<'a> {
   pub const VT_ATTEMPT_MS: ::flatbuffers::VOffsetT = 14;
   pub const VT_ATTEMPTS: ::flatbuffers::VOffsetT = 16;
   pub const VT_DELAY_MS: ::flatbuffers::VOffsetT = 18;
+  pub const VT_STOPS_KEY: ::flatbuffers::VOffsetT = 20;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2505,6 +2506,7 @@ impl<'a> Rules<'a> {
     if let Some(x) = args.max_bytes { builder.add_max_bytes(x); }
     if let Some(x) = args.max_images { builder.add_max_images(x); }
     if let Some(x) = args.attempts { builder.add_attempts(x); }
+    if let Some(x) = args.stops_key { builder.add_stops_key(x); }
     if let Some(x) = args.drops_oldest { builder.add_drops_oldest(x); }
     builder.finish()
   }
@@ -2566,6 +2568,13 @@ impl<'a> Rules<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Rules::VT_DELAY_MS, None)}
   }
+  #[inline]
+  pub fn stops_key(&self) -> Option<bool> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Rules::VT_STOPS_KEY, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Rules<'_> {
@@ -2582,6 +2591,7 @@ impl ::flatbuffers::Verifiable for Rules<'_> {
      .visit_field::<u64>("attempt_ms", Self::VT_ATTEMPT_MS, false)?
      .visit_field::<u32>("attempts", Self::VT_ATTEMPTS, false)?
      .visit_field::<u64>("delay_ms", Self::VT_DELAY_MS, false)?
+     .visit_field::<bool>("stops_key", Self::VT_STOPS_KEY, false)?
      .finish();
     Ok(())
   }
@@ -2595,6 +2605,7 @@ pub struct RulesArgs {
     pub attempt_ms: Option<u64>,
     pub attempts: Option<u32>,
     pub delay_ms: Option<u64>,
+    pub stops_key: Option<bool>,
 }
 impl<'a> Default for RulesArgs {
   #[inline]
@@ -2608,6 +2619,7 @@ impl<'a> Default for RulesArgs {
       attempt_ms: None,
       attempts: None,
       delay_ms: None,
+      stops_key: None,
     }
   }
 }
@@ -2650,6 +2662,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RulesBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<u64>(Rules::VT_DELAY_MS, delay_ms);
   }
   #[inline]
+  pub fn add_stops_key(&mut self, stops_key: bool) {
+    self.fbb_.push_slot_always::<bool>(Rules::VT_STOPS_KEY, stops_key);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RulesBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     RulesBuilder {
@@ -2675,6 +2691,7 @@ impl ::core::fmt::Debug for Rules<'_> {
       ds.field("attempt_ms", &self.attempt_ms());
       ds.field("attempts", &self.attempts());
       ds.field("delay_ms", &self.delay_ms());
+      ds.field("stops_key", &self.stops_key());
       ds.finish()
   }
 }
@@ -2958,6 +2975,7 @@ impl<'a> PoolPlace<'a> {
   pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
   pub const VT_INBOX: ::flatbuffers::VOffsetT = 6;
   pub const VT_PLACE: ::flatbuffers::VOffsetT = 8;
+  pub const VT_WORKER: ::flatbuffers::VOffsetT = 10;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2969,6 +2987,7 @@ impl<'a> PoolPlace<'a> {
     args: &'args PoolPlaceArgs<'args>
   ) -> ::flatbuffers::WIPOffset<PoolPlace<'bldr>> {
     let mut builder = PoolPlaceBuilder::new(_fbb);
+    builder.add_worker(args.worker);
     builder.add_place(args.place);
     builder.add_inbox(args.inbox);
     if let Some(x) = args.name { builder.add_name(x); }
@@ -2997,6 +3016,13 @@ impl<'a> PoolPlace<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(PoolPlace::VT_PLACE, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn worker(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolPlace::VT_WORKER, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for PoolPlace<'_> {
@@ -3008,6 +3034,7 @@ impl ::flatbuffers::Verifiable for PoolPlace<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
      .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
      .visit_field::<u64>("place", Self::VT_PLACE, false)?
+     .visit_field::<u64>("worker", Self::VT_WORKER, false)?
      .finish();
     Ok(())
   }
@@ -3016,6 +3043,7 @@ pub struct PoolPlaceArgs<'a> {
     pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub inbox: u64,
     pub place: u64,
+    pub worker: u64,
 }
 impl<'a> Default for PoolPlaceArgs<'a> {
   #[inline]
@@ -3024,6 +3052,7 @@ impl<'a> Default for PoolPlaceArgs<'a> {
       name: None, // required field
       inbox: 0,
       place: 0,
+      worker: 0,
     }
   }
 }
@@ -3044,6 +3073,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PoolPlaceBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_place(&mut self, place: u64) {
     self.fbb_.push_slot::<u64>(PoolPlace::VT_PLACE, place, 0);
+  }
+  #[inline]
+  pub fn add_worker(&mut self, worker: u64) {
+    self.fbb_.push_slot::<u64>(PoolPlace::VT_WORKER, worker, 0);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PoolPlaceBuilder<'a, 'b, A> {
@@ -3067,6 +3100,601 @@ impl ::core::fmt::Debug for PoolPlace<'_> {
       ds.field("name", &self.name());
       ds.field("inbox", &self.inbox());
       ds.field("place", &self.place());
+      ds.field("worker", &self.worker());
+      ds.finish()
+  }
+}
+pub enum PoolOrderOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+/// What each field of this table and the next means stands in src/key_order.rs.
+pub struct PoolOrder<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for PoolOrder<'a> {
+  type Inner = PoolOrder<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> PoolOrder<'a> {
+  pub const VT_BY: ::flatbuffers::VOffsetT = 4;
+  pub const VT_KEYS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_RETRYING_KEYS: ::flatbuffers::VOffsetT = 8;
+  pub const VT_STOPPED_KEYS: ::flatbuffers::VOffsetT = 10;
+  pub const VT_STOPPED_IMAGES: ::flatbuffers::VOffsetT = 12;
+  pub const VT_STOPPED_AT: ::flatbuffers::VOffsetT = 14;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    PoolOrder { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PoolOrderArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<PoolOrder<'bldr>> {
+    let mut builder = PoolOrderBuilder::new(_fbb);
+    builder.add_stopped_images(args.stopped_images);
+    builder.add_stopped_keys(args.stopped_keys);
+    builder.add_retrying_keys(args.retrying_keys);
+    builder.add_keys(args.keys);
+    if let Some(x) = args.stopped_at { builder.add_stopped_at(x); }
+    if let Some(x) = args.by { builder.add_by(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn by(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(PoolOrder::VT_BY, None).unwrap()}
+  }
+  #[inline]
+  pub fn keys(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolOrder::VT_KEYS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn retrying_keys(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolOrder::VT_RETRYING_KEYS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn stopped_keys(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolOrder::VT_STOPPED_KEYS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn stopped_images(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolOrder::VT_STOPPED_IMAGES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn stopped_at(&self) -> Option<::flatbuffers::Vector<'a, u64>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(PoolOrder::VT_STOPPED_AT, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for PoolOrder<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("by", Self::VT_BY, true)?
+     .visit_field::<u64>("keys", Self::VT_KEYS, false)?
+     .visit_field::<u64>("retrying_keys", Self::VT_RETRYING_KEYS, false)?
+     .visit_field::<u64>("stopped_keys", Self::VT_STOPPED_KEYS, false)?
+     .visit_field::<u64>("stopped_images", Self::VT_STOPPED_IMAGES, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("stopped_at", Self::VT_STOPPED_AT, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PoolOrderArgs<'a> {
+    pub by: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub keys: u64,
+    pub retrying_keys: u64,
+    pub stopped_keys: u64,
+    pub stopped_images: u64,
+    pub stopped_at: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+}
+impl<'a> Default for PoolOrderArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PoolOrderArgs {
+      by: None, // required field
+      keys: 0,
+      retrying_keys: 0,
+      stopped_keys: 0,
+      stopped_images: 0,
+      stopped_at: None,
+    }
+  }
+}
+
+pub struct PoolOrderBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PoolOrderBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_by(&mut self, by: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(PoolOrder::VT_BY, by);
+  }
+  #[inline]
+  pub fn add_keys(&mut self, keys: u64) {
+    self.fbb_.push_slot::<u64>(PoolOrder::VT_KEYS, keys, 0);
+  }
+  #[inline]
+  pub fn add_retrying_keys(&mut self, retrying_keys: u64) {
+    self.fbb_.push_slot::<u64>(PoolOrder::VT_RETRYING_KEYS, retrying_keys, 0);
+  }
+  #[inline]
+  pub fn add_stopped_keys(&mut self, stopped_keys: u64) {
+    self.fbb_.push_slot::<u64>(PoolOrder::VT_STOPPED_KEYS, stopped_keys, 0);
+  }
+  #[inline]
+  pub fn add_stopped_images(&mut self, stopped_images: u64) {
+    self.fbb_.push_slot::<u64>(PoolOrder::VT_STOPPED_IMAGES, stopped_images, 0);
+  }
+  #[inline]
+  pub fn add_stopped_at(&mut self, stopped_at: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(PoolOrder::VT_STOPPED_AT, stopped_at);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PoolOrderBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PoolOrderBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<PoolOrder<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, PoolOrder::VT_BY,"by");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for PoolOrder<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("PoolOrder");
+      ds.field("by", &self.by());
+      ds.field("keys", &self.keys());
+      ds.field("retrying_keys", &self.retrying_keys());
+      ds.field("stopped_keys", &self.stopped_keys());
+      ds.field("stopped_images", &self.stopped_images());
+      ds.field("stopped_at", &self.stopped_at());
+      ds.finish()
+  }
+}
+pub enum KeyTurnOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct KeyTurn<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for KeyTurn<'a> {
+  type Inner = KeyTurn<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> KeyTurn<'a> {
+  pub const VT_KEY: ::flatbuffers::VOffsetT = 4;
+  pub const VT_PREVIOUS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_AHEAD: ::flatbuffers::VOffsetT = 8;
+  pub const VT_WORKER: ::flatbuffers::VOffsetT = 10;
+  pub const VT_STOPS_KEY: ::flatbuffers::VOffsetT = 12;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    KeyTurn { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args KeyTurnArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<KeyTurn<'bldr>> {
+    let mut builder = KeyTurnBuilder::new(_fbb);
+    builder.add_worker(args.worker);
+    builder.add_previous(args.previous);
+    if let Some(x) = args.key { builder.add_key(x); }
+    builder.add_stops_key(args.stops_key);
+    builder.add_ahead(args.ahead);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn key(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(KeyTurn::VT_KEY, None).unwrap()}
+  }
+  #[inline]
+  pub fn previous(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(KeyTurn::VT_PREVIOUS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn ahead(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(KeyTurn::VT_AHEAD, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn worker(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(KeyTurn::VT_WORKER, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn stops_key(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(KeyTurn::VT_STOPS_KEY, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for KeyTurn<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("key", Self::VT_KEY, true)?
+     .visit_field::<u64>("previous", Self::VT_PREVIOUS, false)?
+     .visit_field::<bool>("ahead", Self::VT_AHEAD, false)?
+     .visit_field::<u64>("worker", Self::VT_WORKER, false)?
+     .visit_field::<bool>("stops_key", Self::VT_STOPS_KEY, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct KeyTurnArgs<'a> {
+    pub key: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub previous: u64,
+    pub ahead: bool,
+    pub worker: u64,
+    pub stops_key: bool,
+}
+impl<'a> Default for KeyTurnArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    KeyTurnArgs {
+      key: None, // required field
+      previous: 0,
+      ahead: false,
+      worker: 0,
+      stops_key: false,
+    }
+  }
+}
+
+pub struct KeyTurnBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> KeyTurnBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_key(&mut self, key: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(KeyTurn::VT_KEY, key);
+  }
+  #[inline]
+  pub fn add_previous(&mut self, previous: u64) {
+    self.fbb_.push_slot::<u64>(KeyTurn::VT_PREVIOUS, previous, 0);
+  }
+  #[inline]
+  pub fn add_ahead(&mut self, ahead: bool) {
+    self.fbb_.push_slot::<bool>(KeyTurn::VT_AHEAD, ahead, false);
+  }
+  #[inline]
+  pub fn add_worker(&mut self, worker: u64) {
+    self.fbb_.push_slot::<u64>(KeyTurn::VT_WORKER, worker, 0);
+  }
+  #[inline]
+  pub fn add_stops_key(&mut self, stops_key: bool) {
+    self.fbb_.push_slot::<bool>(KeyTurn::VT_STOPS_KEY, stops_key, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> KeyTurnBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    KeyTurnBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<KeyTurn<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, KeyTurn::VT_KEY,"key");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for KeyTurn<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("KeyTurn");
+      ds.field("key", &self.key());
+      ds.field("previous", &self.previous());
+      ds.field("ahead", &self.ahead());
+      ds.field("worker", &self.worker());
+      ds.field("stops_key", &self.stops_key());
+      ds.finish()
+  }
+}
+pub enum StandbyOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+/// What each field of this table and the next means stands in src/standbys.rs.
+pub struct Standby<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Standby<'a> {
+  type Inner = Standby<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Standby<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_RECEIVER: ::flatbuffers::VOffsetT = 6;
+  pub const VT_ACTIVE: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Standby { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args StandbyArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Standby<'bldr>> {
+    let mut builder = StandbyBuilder::new(_fbb);
+    if let Some(x) = args.receiver { builder.add_receiver(x); }
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.add_active(args.active);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Standby::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn receiver(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Standby::VT_RECEIVER, None).unwrap()}
+  }
+  #[inline]
+  pub fn active(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Standby::VT_ACTIVE, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Standby<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("receiver", Self::VT_RECEIVER, true)?
+     .visit_field::<bool>("active", Self::VT_ACTIVE, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct StandbyArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub receiver: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub active: bool,
+}
+impl<'a> Default for StandbyArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    StandbyArgs {
+      name: None, // required field
+      receiver: None, // required field
+      active: false,
+    }
+  }
+}
+
+pub struct StandbyBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> StandbyBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Standby::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_receiver(&mut self, receiver: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Standby::VT_RECEIVER, receiver);
+  }
+  #[inline]
+  pub fn add_active(&mut self, active: bool) {
+    self.fbb_.push_slot::<bool>(Standby::VT_ACTIVE, active, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> StandbyBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    StandbyBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Standby<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Standby::VT_NAME,"name");
+    self.fbb_.required(o, Standby::VT_RECEIVER,"receiver");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Standby<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Standby");
+      ds.field("name", &self.name());
+      ds.field("receiver", &self.receiver());
+      ds.field("active", &self.active());
+      ds.finish()
+  }
+}
+pub enum StandbysOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Standbys<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Standbys<'a> {
+  type Inner = Standbys<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Standbys<'a> {
+  pub const VT_HAS_TURN: ::flatbuffers::VOffsetT = 4;
+  pub const VT_WAITING: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Standbys { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args StandbysArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Standbys<'bldr>> {
+    let mut builder = StandbysBuilder::new(_fbb);
+    if let Some(x) = args.waiting { builder.add_waiting(x); }
+    builder.add_has_turn(args.has_turn);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn has_turn(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Standbys::VT_HAS_TURN, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn waiting(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Standby<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Standby>>>>(Standbys::VT_WAITING, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Standbys<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<bool>("has_turn", Self::VT_HAS_TURN, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Standby>>>>("waiting", Self::VT_WAITING, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct StandbysArgs<'a> {
+    pub has_turn: bool,
+    pub waiting: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Standby<'a>>>>>,
+}
+impl<'a> Default for StandbysArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    StandbysArgs {
+      has_turn: false,
+      waiting: None,
+    }
+  }
+}
+
+pub struct StandbysBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> StandbysBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_has_turn(&mut self, has_turn: bool) {
+    self.fbb_.push_slot::<bool>(Standbys::VT_HAS_TURN, has_turn, false);
+  }
+  #[inline]
+  pub fn add_waiting(&mut self, waiting: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<Standby<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Standbys::VT_WAITING, waiting);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> StandbysBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    StandbysBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Standbys<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Standbys<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Standbys");
+      ds.field("has_turn", &self.has_turn());
+      ds.field("waiting", &self.waiting());
       ds.finish()
   }
 }
@@ -3102,6 +3730,7 @@ impl<'a> InboxStatus<'a> {
   pub const VT_FULL: ::flatbuffers::VOffsetT = 28;
   pub const VT_ERASED: ::flatbuffers::VOffsetT = 30;
   pub const VT_ERASED_BYTES: ::flatbuffers::VOffsetT = 32;
+  pub const VT_ORDER: ::flatbuffers::VOffsetT = 34;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -3123,6 +3752,7 @@ impl<'a> InboxStatus<'a> {
     builder.add_images(args.images);
     builder.add_acked(args.acked);
     builder.add_inbox(args.inbox);
+    if let Some(x) = args.order { builder.add_order(x); }
     if let Some(x) = args.pool { builder.add_pool(x); }
     if let Some(x) = args.rules { builder.add_rules(x); }
     if let Some(x) = args.seal { builder.add_seal(x); }
@@ -3237,6 +3867,13 @@ impl<'a> InboxStatus<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(InboxStatus::VT_ERASED_BYTES, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn order(&self) -> Option<PoolOrder<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<PoolOrder>>(InboxStatus::VT_ORDER, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for InboxStatus<'_> {
@@ -3260,6 +3897,7 @@ impl ::flatbuffers::Verifiable for InboxStatus<'_> {
      .visit_field::<bool>("full", Self::VT_FULL, false)?
      .visit_field::<u64>("erased", Self::VT_ERASED, false)?
      .visit_field::<u64>("erased_bytes", Self::VT_ERASED_BYTES, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<PoolOrder>>("order", Self::VT_ORDER, false)?
      .finish();
     Ok(())
   }
@@ -3280,6 +3918,7 @@ pub struct InboxStatusArgs<'a> {
     pub full: bool,
     pub erased: u64,
     pub erased_bytes: u64,
+    pub order: Option<::flatbuffers::WIPOffset<PoolOrder<'a>>>,
 }
 impl<'a> Default for InboxStatusArgs<'a> {
   #[inline]
@@ -3300,6 +3939,7 @@ impl<'a> Default for InboxStatusArgs<'a> {
       full: false,
       erased: 0,
       erased_bytes: 0,
+      order: None,
     }
   }
 }
@@ -3370,6 +4010,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InboxStatusBuilder<'a, 'b, A>
     self.fbb_.push_slot::<u64>(InboxStatus::VT_ERASED_BYTES, erased_bytes, 0);
   }
   #[inline]
+  pub fn add_order(&mut self, order: ::flatbuffers::WIPOffset<PoolOrder<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<PoolOrder>>(InboxStatus::VT_ORDER, order);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> InboxStatusBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     InboxStatusBuilder {
@@ -3403,6 +4047,7 @@ impl ::core::fmt::Debug for InboxStatus<'_> {
       ds.field("full", &self.full());
       ds.field("erased", &self.erased());
       ds.field("erased_bytes", &self.erased_bytes());
+      ds.field("order", &self.order());
       ds.finish()
   }
 }
@@ -3432,6 +4077,7 @@ impl<'a> WaitingImage<'a> {
   pub const VT_DETAILS: ::flatbuffers::VOffsetT = 18;
   pub const VT_WORK: ::flatbuffers::VOffsetT = 20;
   pub const VT_LAST_OUTPUT: ::flatbuffers::VOffsetT = 22;
+  pub const VT_TURN: ::flatbuffers::VOffsetT = 24;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -3445,6 +4091,7 @@ impl<'a> WaitingImage<'a> {
     let mut builder = WaitingImageBuilder::new(_fbb);
     builder.add_accepted_ms(args.accepted_ms);
     builder.add_seq(args.seq);
+    if let Some(x) = args.turn { builder.add_turn(x); }
     if let Some(x) = args.last_output { builder.add_last_output(x); }
     if let Some(x) = args.work { builder.add_work(x); }
     if let Some(x) = args.details { builder.add_details(x); }
@@ -3527,6 +4174,13 @@ impl<'a> WaitingImage<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u32>(WaitingImage::VT_LAST_OUTPUT, None)}
   }
+  #[inline]
+  pub fn turn(&self) -> Option<KeyTurn<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<KeyTurn>>(WaitingImage::VT_TURN, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for WaitingImage<'_> {
@@ -3545,6 +4199,7 @@ impl ::flatbuffers::Verifiable for WaitingImage<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<Details>>("details", Self::VT_DETAILS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<Work>>("work", Self::VT_WORK, false)?
      .visit_field::<u32>("last_output", Self::VT_LAST_OUTPUT, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<KeyTurn>>("turn", Self::VT_TURN, false)?
      .finish();
     Ok(())
   }
@@ -3560,6 +4215,7 @@ pub struct WaitingImageArgs<'a> {
     pub details: Option<::flatbuffers::WIPOffset<Details<'a>>>,
     pub work: Option<::flatbuffers::WIPOffset<Work<'a>>>,
     pub last_output: Option<u32>,
+    pub turn: Option<::flatbuffers::WIPOffset<KeyTurn<'a>>>,
 }
 impl<'a> Default for WaitingImageArgs<'a> {
   #[inline]
@@ -3575,6 +4231,7 @@ impl<'a> Default for WaitingImageArgs<'a> {
       details: None,
       work: None,
       last_output: None,
+      turn: None,
     }
   }
 }
@@ -3625,6 +4282,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WaitingImageBuilder<'a, 'b, A
     self.fbb_.push_slot_always::<u32>(WaitingImage::VT_LAST_OUTPUT, last_output);
   }
   #[inline]
+  pub fn add_turn(&mut self, turn: ::flatbuffers::WIPOffset<KeyTurn<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<KeyTurn>>(WaitingImage::VT_TURN, turn);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WaitingImageBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     WaitingImageBuilder {
@@ -3656,6 +4317,7 @@ impl ::core::fmt::Debug for WaitingImage<'_> {
       ds.field("details", &self.details());
       ds.field("work", &self.work());
       ds.field("last_output", &self.last_output());
+      ds.field("turn", &self.turn());
       ds.finish()
   }
 }
@@ -5478,6 +6140,7 @@ impl<'a> Configure<'a> {
   pub const VT_POOL: ::flatbuffers::VOffsetT = 4;
   pub const VT_RULES: ::flatbuffers::VOffsetT = 6;
   pub const VT_SEAL: ::flatbuffers::VOffsetT = 8;
+  pub const VT_ORDER_BY: ::flatbuffers::VOffsetT = 10;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -5489,6 +6152,7 @@ impl<'a> Configure<'a> {
     args: &'args ConfigureArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Configure<'bldr>> {
     let mut builder = ConfigureBuilder::new(_fbb);
+    if let Some(x) = args.order_by { builder.add_order_by(x); }
     if let Some(x) = args.seal { builder.add_seal(x); }
     if let Some(x) = args.rules { builder.add_rules(x); }
     builder.add_pool(args.pool);
@@ -5517,6 +6181,13 @@ impl<'a> Configure<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Configure::VT_SEAL, None)}
   }
+  #[inline]
+  pub fn order_by(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Configure::VT_ORDER_BY, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Configure<'_> {
@@ -5528,6 +6199,7 @@ impl ::flatbuffers::Verifiable for Configure<'_> {
      .visit_field::<bool>("pool", Self::VT_POOL, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<Rules>>("rules", Self::VT_RULES, true)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("seal", Self::VT_SEAL, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("order_by", Self::VT_ORDER_BY, false)?
      .finish();
     Ok(())
   }
@@ -5536,6 +6208,7 @@ pub struct ConfigureArgs<'a> {
     pub pool: bool,
     pub rules: Option<::flatbuffers::WIPOffset<Rules<'a>>>,
     pub seal: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub order_by: Option<::flatbuffers::WIPOffset<&'a str>>,
 }
 impl<'a> Default for ConfigureArgs<'a> {
   #[inline]
@@ -5544,6 +6217,7 @@ impl<'a> Default for ConfigureArgs<'a> {
       pool: false,
       rules: None, // required field
       seal: None,
+      order_by: None,
     }
   }
 }
@@ -5564,6 +6238,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConfigureBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_seal(&mut self, seal: ::flatbuffers::WIPOffset<&'b  str>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Configure::VT_SEAL, seal);
+  }
+  #[inline]
+  pub fn add_order_by(&mut self, order_by: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Configure::VT_ORDER_BY, order_by);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ConfigureBuilder<'a, 'b, A> {
@@ -5587,6 +6265,7 @@ impl ::core::fmt::Debug for Configure<'_> {
       ds.field("pool", &self.pool());
       ds.field("rules", &self.rules());
       ds.field("seal", &self.seal());
+      ds.field("order_by", &self.order_by());
       ds.finish()
   }
 }
@@ -6775,6 +7454,8 @@ impl<'a> WorkerFacts<'a> {
   pub const VT_BATCH: ::flatbuffers::VOffsetT = 14;
   pub const VT_WITNESSES: ::flatbuffers::VOffsetT = 16;
   pub const VT_NEAR: ::flatbuffers::VOffsetT = 18;
+  pub const VT_SESSION: ::flatbuffers::VOffsetT = 20;
+  pub const VT_KEYS: ::flatbuffers::VOffsetT = 22;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -6786,7 +7467,9 @@ impl<'a> WorkerFacts<'a> {
     args: &'args WorkerFactsArgs<'args>
   ) -> ::flatbuffers::WIPOffset<WorkerFacts<'bldr>> {
     let mut builder = WorkerFactsBuilder::new(_fbb);
+    builder.add_session(args.session);
     builder.add_near(args.near);
+    if let Some(x) = args.keys { builder.add_keys(x); }
     if let Some(x) = args.witnesses { builder.add_witnesses(x); }
     builder.add_batch(args.batch);
     builder.add_failures(args.failures);
@@ -6854,6 +7537,20 @@ impl<'a> WorkerFacts<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(WorkerFacts::VT_NEAR, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn session(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(WorkerFacts::VT_SESSION, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn keys(&self) -> Option<::flatbuffers::Vector<'a, u64>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(WorkerFacts::VT_KEYS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for WorkerFacts<'_> {
@@ -6870,6 +7567,8 @@ impl ::flatbuffers::Verifiable for WorkerFacts<'_> {
      .visit_field::<u32>("batch", Self::VT_BATCH, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Witness>>>("witnesses", Self::VT_WITNESSES, false)?
      .visit_field::<u64>("near", Self::VT_NEAR, false)?
+     .visit_field::<u64>("session", Self::VT_SESSION, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("keys", Self::VT_KEYS, false)?
      .finish();
     Ok(())
   }
@@ -6883,6 +7582,8 @@ pub struct WorkerFactsArgs<'a> {
     pub batch: u32,
     pub witnesses: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Witness>>>,
     pub near: u64,
+    pub session: u64,
+    pub keys: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
 }
 impl<'a> Default for WorkerFactsArgs<'a> {
   #[inline]
@@ -6896,6 +7597,8 @@ impl<'a> Default for WorkerFactsArgs<'a> {
       batch: 0,
       witnesses: None,
       near: 0,
+      session: 0,
+      keys: None,
     }
   }
 }
@@ -6938,6 +7641,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WorkerFactsBuilder<'a, 'b, A>
     self.fbb_.push_slot::<u64>(WorkerFacts::VT_NEAR, near, 0);
   }
   #[inline]
+  pub fn add_session(&mut self, session: u64) {
+    self.fbb_.push_slot::<u64>(WorkerFacts::VT_SESSION, session, 0);
+  }
+  #[inline]
+  pub fn add_keys(&mut self, keys: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(WorkerFacts::VT_KEYS, keys);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WorkerFactsBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     WorkerFactsBuilder {
@@ -6963,6 +7674,8 @@ impl ::core::fmt::Debug for WorkerFacts<'_> {
       ds.field("batch", &self.batch());
       ds.field("witnesses", &self.witnesses());
       ds.field("near", &self.near());
+      ds.field("session", &self.session());
+      ds.field("keys", &self.keys());
       ds.finish()
   }
 }

@@ -726,10 +726,10 @@ pub mod ask {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_LEADER_REQUEST: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_LEADER_REQUEST: u8 = 24;
+pub const ENUM_MAX_LEADER_REQUEST: u8 = 25;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 25] = [
+pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 26] = [
   LeaderRequest::NONE,
   LeaderRequest::Register,
   LeaderRequest::OpenSession,
@@ -755,6 +755,7 @@ pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 25] = [
   LeaderRequest::Batch,
   LeaderRequest::RepairRate,
   LeaderRequest::Activity,
+  LeaderRequest::StandBy,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -787,9 +788,10 @@ impl LeaderRequest {
   pub const Batch: Self = Self(22);
   pub const RepairRate: Self = Self(23);
   pub const Activity: Self = Self(24);
+  pub const StandBy: Self = Self(25);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 24;
+  pub const ENUM_MAX: u8 = 25;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Register,
@@ -816,6 +818,7 @@ impl LeaderRequest {
     Self::Batch,
     Self::RepairRate,
     Self::Activity,
+    Self::StandBy,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -845,6 +848,7 @@ impl LeaderRequest {
       Self::Batch => Some("Batch"),
       Self::RepairRate => Some("RepairRate"),
       Self::Activity => Some("Activity"),
+      Self::StandBy => Some("StandBy"),
       _ => None,
     }
   }
@@ -4219,6 +4223,102 @@ impl ::core::fmt::Debug for Activity<'_> {
       ds.finish()
   }
 }
+pub enum StandByOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct StandBy<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for StandBy<'a> {
+  type Inner = StandBy<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> StandBy<'a> {
+  pub const VT_STANDBY: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    StandBy { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args StandByArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<StandBy<'bldr>> {
+    let mut builder = StandByBuilder::new(_fbb);
+    if let Some(x) = args.standby { builder.add_standby(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn standby(&self) -> Option<super::ids::Standby<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Standby>>(StandBy::VT_STANDBY, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for StandBy<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Standby>>("standby", Self::VT_STANDBY, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct StandByArgs<'a> {
+    pub standby: Option<::flatbuffers::WIPOffset<super::ids::Standby<'a>>>,
+}
+impl<'a> Default for StandByArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    StandByArgs {
+      standby: None,
+    }
+  }
+}
+
+pub struct StandByBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> StandByBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_standby(&mut self, standby: ::flatbuffers::WIPOffset<super::ids::Standby<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Standby>>(StandBy::VT_STANDBY, standby);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> StandByBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    StandByBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<StandBy<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for StandBy<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("StandBy");
+      ds.field("standby", &self.standby());
+      ds.finish()
+  }
+}
 }  // pub mod ask
 
 #[allow(unused_imports, dead_code)]
@@ -4229,10 +4329,10 @@ pub mod answer {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_LEADER_ANSWER: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_LEADER_ANSWER: u8 = 12;
+pub const ENUM_MAX_LEADER_ANSWER: u8 = 13;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_LEADER_ANSWER: [LeaderAnswer; 13] = [
+pub const ENUM_VALUES_LEADER_ANSWER: [LeaderAnswer; 14] = [
   LeaderAnswer::NONE,
   LeaderAnswer::Registered,
   LeaderAnswer::SessionOpened,
@@ -4246,6 +4346,7 @@ pub const ENUM_VALUES_LEADER_ANSWER: [LeaderAnswer; 13] = [
   LeaderAnswer::Forwarded,
   LeaderAnswer::Leased,
   LeaderAnswer::Activity,
+  LeaderAnswer::Standbys,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -4266,9 +4367,10 @@ impl LeaderAnswer {
   pub const Forwarded: Self = Self(10);
   pub const Leased: Self = Self(11);
   pub const Activity: Self = Self(12);
+  pub const Standbys: Self = Self(13);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 12;
+  pub const ENUM_MAX: u8 = 13;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Registered,
@@ -4283,6 +4385,7 @@ impl LeaderAnswer {
     Self::Forwarded,
     Self::Leased,
     Self::Activity,
+    Self::Standbys,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -4300,6 +4403,7 @@ impl LeaderAnswer {
       Self::Forwarded => Some("Forwarded"),
       Self::Leased => Some("Leased"),
       Self::Activity => Some("Activity"),
+      Self::Standbys => Some("Standbys"),
       _ => None,
     }
   }
@@ -5634,6 +5738,103 @@ impl ::core::fmt::Debug for Activity<'_> {
       ds.finish()
   }
 }
+pub enum StandbysOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Standbys<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Standbys<'a> {
+  type Inner = Standbys<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Standbys<'a> {
+  pub const VT_STANDBYS: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Standbys { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args StandbysArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Standbys<'bldr>> {
+    let mut builder = StandbysBuilder::new(_fbb);
+    if let Some(x) = args.standbys { builder.add_standbys(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn standbys(&self) -> super::ids::Standbys<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Standbys>>(Standbys::VT_STANDBYS, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Standbys<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Standbys>>("standbys", Self::VT_STANDBYS, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct StandbysArgs<'a> {
+    pub standbys: Option<::flatbuffers::WIPOffset<super::ids::Standbys<'a>>>,
+}
+impl<'a> Default for StandbysArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    StandbysArgs {
+      standbys: None, // required field
+    }
+  }
+}
+
+pub struct StandbysBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> StandbysBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_standbys(&mut self, standbys: ::flatbuffers::WIPOffset<super::ids::Standbys<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Standbys>>(Standbys::VT_STANDBYS, standbys);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> StandbysBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    StandbysBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Standbys<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Standbys::VT_STANDBYS,"standbys");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Standbys<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Standbys");
+      ds.field("standbys", &self.standbys());
+      ds.finish()
+  }
+}
 }  // pub mod answer
 
 #[allow(unused_imports, dead_code)]
@@ -6532,6 +6733,20 @@ impl<'a> Request<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_stand_by(&self) -> Option<super::ask::StandBy<'a>> {
+    if self.body_type() == super::ask::LeaderRequest::StandBy {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::ask::StandBy::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Request<'_> {
@@ -6569,6 +6784,7 @@ impl ::flatbuffers::Verifiable for Request<'_> {
           super::ask::LeaderRequest::Batch => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Batch>>("super::ask::LeaderRequest::Batch", pos),
           super::ask::LeaderRequest::RepairRate => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::RepairRate>>("super::ask::LeaderRequest::RepairRate", pos),
           super::ask::LeaderRequest::Activity => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Activity>>("super::ask::LeaderRequest::Activity", pos),
+          super::ask::LeaderRequest::StandBy => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::StandBy>>("super::ask::LeaderRequest::StandBy", pos),
           _ => Ok(()),
         }
      })?
@@ -6828,6 +7044,13 @@ impl ::core::fmt::Debug for Request<'_> {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
           }
         },
+        super::ask::LeaderRequest::StandBy => {
+          if let Some(x) = self.body_as_stand_by() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
         _ => {
           let x: Option<()> = None;
           ds.field("body", &x)
@@ -7064,6 +7287,20 @@ impl<'a> Answer<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_standbys(&self) -> Option<super::answer::Standbys<'a>> {
+    if self.body_type() == super::answer::LeaderAnswer::Standbys {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::answer::Standbys::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Answer<'_> {
@@ -7087,6 +7324,7 @@ impl ::flatbuffers::Verifiable for Answer<'_> {
           super::answer::LeaderAnswer::Forwarded => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::Forwarded>>("super::answer::LeaderAnswer::Forwarded", pos),
           super::answer::LeaderAnswer::Leased => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::Leased>>("super::answer::LeaderAnswer::Leased", pos),
           super::answer::LeaderAnswer::Activity => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::Activity>>("super::answer::LeaderAnswer::Activity", pos),
+          super::answer::LeaderAnswer::Standbys => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::Standbys>>("super::answer::LeaderAnswer::Standbys", pos),
           _ => Ok(()),
         }
      })?
@@ -7228,6 +7466,13 @@ impl ::core::fmt::Debug for Answer<'_> {
         },
         super::answer::LeaderAnswer::Activity => {
           if let Some(x) = self.body_as_activity() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        super::answer::LeaderAnswer::Standbys => {
+          if let Some(x) = self.body_as_standbys() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
@@ -12690,6 +12935,215 @@ impl ::core::fmt::Debug for Listening<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Listening");
       ds.field("inbox", &self.inbox());
+      ds.finish()
+  }
+}
+pub enum ReceiverQueryOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct ReceiverQuery<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for ReceiverQuery<'a> {
+  type Inner = ReceiverQuery<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> ReceiverQuery<'a> {
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    ReceiverQuery { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ReceiverQueryArgs
+  ) -> ::flatbuffers::WIPOffset<ReceiverQuery<'bldr>> {
+    let mut builder = ReceiverQueryBuilder::new(_fbb);
+    builder.add_inbox(args.inbox);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(ReceiverQuery::VT_INBOX, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for ReceiverQuery<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ReceiverQueryArgs {
+    pub inbox: u64,
+}
+impl<'a> Default for ReceiverQueryArgs {
+  #[inline]
+  fn default() -> Self {
+    ReceiverQueryArgs {
+      inbox: 0,
+    }
+  }
+}
+
+pub struct ReceiverQueryBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReceiverQueryBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(ReceiverQuery::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ReceiverQueryBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ReceiverQueryBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<ReceiverQuery<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for ReceiverQuery<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("ReceiverQuery");
+      ds.field("inbox", &self.inbox());
+      ds.finish()
+  }
+}
+pub enum ReceiverReportOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct ReceiverReport<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for ReceiverReport<'a> {
+  type Inner = ReceiverReport<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> ReceiverReport<'a> {
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 4;
+  pub const VT_CONNECTION: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    ReceiverReport { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ReceiverReportArgs
+  ) -> ::flatbuffers::WIPOffset<ReceiverReport<'bldr>> {
+    let mut builder = ReceiverReportBuilder::new(_fbb);
+    builder.add_connection(args.connection);
+    builder.add_inbox(args.inbox);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(ReceiverReport::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn connection(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(ReceiverReport::VT_CONNECTION, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for ReceiverReport<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<u64>("connection", Self::VT_CONNECTION, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ReceiverReportArgs {
+    pub inbox: u64,
+    pub connection: u64,
+}
+impl<'a> Default for ReceiverReportArgs {
+  #[inline]
+  fn default() -> Self {
+    ReceiverReportArgs {
+      inbox: 0,
+      connection: 0,
+    }
+  }
+}
+
+pub struct ReceiverReportBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReceiverReportBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(ReceiverReport::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_connection(&mut self, connection: u64) {
+    self.fbb_.push_slot::<u64>(ReceiverReport::VT_CONNECTION, connection, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ReceiverReportBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ReceiverReportBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<ReceiverReport<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for ReceiverReport<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("ReceiverReport");
+      ds.field("inbox", &self.inbox());
+      ds.field("connection", &self.connection());
       ds.finish()
   }
 }

@@ -776,6 +776,7 @@ impl<'a> Ready<'a> {
   pub const VT_INPUT: ::flatbuffers::VOffsetT = 24;
   pub const VT_ROUTED: ::flatbuffers::VOffsetT = 26;
   pub const VT_OUTPUT: ::flatbuffers::VOffsetT = 28;
+  pub const VT_WORKER: ::flatbuffers::VOffsetT = 30;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -787,6 +788,7 @@ impl<'a> Ready<'a> {
     args: &'args ReadyArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Ready<'bldr>> {
     let mut builder = ReadyBuilder::new(_fbb);
+    builder.add_worker(args.worker);
     builder.add_low_water(args.low_water);
     if let Some(x) = args.output { builder.add_output(x); }
     if let Some(x) = args.routed { builder.add_routed(x); }
@@ -895,6 +897,13 @@ impl<'a> Ready<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Output>>(Ready::VT_OUTPUT, None)}
   }
+  #[inline]
+  pub fn worker(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Ready::VT_WORKER, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Ready<'_> {
@@ -916,6 +925,7 @@ impl ::flatbuffers::Verifiable for Ready<'_> {
      .visit_field::<super::ids::InboxPlace>("input", Self::VT_INPUT, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<Routed>>("routed", Self::VT_ROUTED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<Output>>("output", Self::VT_OUTPUT, false)?
+     .visit_field::<u64>("worker", Self::VT_WORKER, false)?
      .finish();
     Ok(())
   }
@@ -934,6 +944,7 @@ pub struct ReadyArgs<'a> {
     pub input: Option<&'a super::ids::InboxPlace>,
     pub routed: Option<::flatbuffers::WIPOffset<Routed<'a>>>,
     pub output: Option<::flatbuffers::WIPOffset<Output<'a>>>,
+    pub worker: u64,
 }
 impl<'a> Default for ReadyArgs<'a> {
   #[inline]
@@ -952,6 +963,7 @@ impl<'a> Default for ReadyArgs<'a> {
       input: None,
       routed: None,
       output: None,
+      worker: 0,
     }
   }
 }
@@ -1014,6 +1026,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReadyBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Output>>(Ready::VT_OUTPUT, output);
   }
   #[inline]
+  pub fn add_worker(&mut self, worker: u64) {
+    self.fbb_.push_slot::<u64>(Ready::VT_WORKER, worker, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ReadyBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ReadyBuilder {
@@ -1049,6 +1065,7 @@ impl ::core::fmt::Debug for Ready<'_> {
       ds.field("input", &self.input());
       ds.field("routed", &self.routed());
       ds.field("output", &self.output());
+      ds.field("worker", &self.worker());
       ds.finish()
   }
 }
@@ -4428,6 +4445,7 @@ impl<'a> Forward<'a> {
   pub const VT_PREVIOUS: ::flatbuffers::VOffsetT = 8;
   pub const VT_RECEIVERS: ::flatbuffers::VOffsetT = 10;
   pub const VT_GUEST: ::flatbuffers::VOffsetT = 12;
+  pub const VT_ORDER_KEYS: ::flatbuffers::VOffsetT = 14;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -4441,6 +4459,7 @@ impl<'a> Forward<'a> {
     let mut builder = ForwardBuilder::new(_fbb);
     builder.add_previous(args.previous);
     builder.add_session(args.session);
+    if let Some(x) = args.order_keys { builder.add_order_keys(x); }
     if let Some(x) = args.receivers { builder.add_receivers(x); }
     if let Some(x) = args.source { builder.add_source(x); }
     builder.add_guest(args.guest);
@@ -4483,6 +4502,13 @@ impl<'a> Forward<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(Forward::VT_GUEST, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn order_keys(&self) -> Option<::flatbuffers::Vector<'a, u64>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Forward::VT_ORDER_KEYS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Forward<'_> {
@@ -4496,6 +4522,7 @@ impl ::flatbuffers::Verifiable for Forward<'_> {
      .visit_field::<u64>("previous", Self::VT_PREVIOUS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("receivers", Self::VT_RECEIVERS, true)?
      .visit_field::<bool>("guest", Self::VT_GUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("order_keys", Self::VT_ORDER_KEYS, false)?
      .finish();
     Ok(())
   }
@@ -4506,6 +4533,7 @@ pub struct ForwardArgs<'a> {
     pub previous: u64,
     pub receivers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
     pub guest: bool,
+    pub order_keys: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
 }
 impl<'a> Default for ForwardArgs<'a> {
   #[inline]
@@ -4516,6 +4544,7 @@ impl<'a> Default for ForwardArgs<'a> {
       previous: 0,
       receivers: None, // required field
       guest: false,
+      order_keys: None,
     }
   }
 }
@@ -4546,6 +4575,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ForwardBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<bool>(Forward::VT_GUEST, guest, false);
   }
   #[inline]
+  pub fn add_order_keys(&mut self, order_keys: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Forward::VT_ORDER_KEYS, order_keys);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ForwardBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ForwardBuilder {
@@ -4570,6 +4603,7 @@ impl ::core::fmt::Debug for Forward<'_> {
       ds.field("previous", &self.previous());
       ds.field("receivers", &self.receivers());
       ds.field("guest", &self.guest());
+      ds.field("order_keys", &self.order_keys());
       ds.finish()
   }
 }

@@ -1533,6 +1533,7 @@ impl<'a> Inbox<'a> {
   pub const VT_EXTRA: ::flatbuffers::VOffsetT = 14;
   pub const VT_LAST: ::flatbuffers::VOffsetT = 16;
   pub const VT_BYTES: ::flatbuffers::VOffsetT = 18;
+  pub const VT_ORDER_BY: ::flatbuffers::VOffsetT = 20;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1549,6 +1550,7 @@ impl<'a> Inbox<'a> {
     builder.add_acked_record(args.acked_record);
     builder.add_acked(args.acked);
     builder.add_inbox(args.inbox);
+    if let Some(x) = args.order_by { builder.add_order_by(x); }
     if let Some(x) = args.extra { builder.add_extra(x); }
     if let Some(x) = args.seal { builder.add_seal(x); }
     if let Some(x) = args.name { builder.add_name(x); }
@@ -1612,6 +1614,13 @@ impl<'a> Inbox<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Inbox::VT_BYTES, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn order_by(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Inbox::VT_ORDER_BY, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Inbox<'_> {
@@ -1628,6 +1637,7 @@ impl ::flatbuffers::Verifiable for Inbox<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<Extra>>("extra", Self::VT_EXTRA, false)?
      .visit_field::<u64>("last", Self::VT_LAST, false)?
      .visit_field::<u64>("bytes", Self::VT_BYTES, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("order_by", Self::VT_ORDER_BY, false)?
      .finish();
     Ok(())
   }
@@ -1641,6 +1651,7 @@ pub struct InboxArgs<'a> {
     pub extra: Option<::flatbuffers::WIPOffset<Extra<'a>>>,
     pub last: u64,
     pub bytes: u64,
+    pub order_by: Option<::flatbuffers::WIPOffset<&'a str>>,
 }
 impl<'a> Default for InboxArgs<'a> {
   #[inline]
@@ -1654,6 +1665,7 @@ impl<'a> Default for InboxArgs<'a> {
       extra: None,
       last: 0,
       bytes: 0,
+      order_by: None,
     }
   }
 }
@@ -1696,6 +1708,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InboxBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Inbox::VT_BYTES, bytes, 0);
   }
   #[inline]
+  pub fn add_order_by(&mut self, order_by: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Inbox::VT_ORDER_BY, order_by);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> InboxBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     InboxBuilder {
@@ -1722,6 +1738,7 @@ impl ::core::fmt::Debug for Inbox<'_> {
       ds.field("extra", &self.extra());
       ds.field("last", &self.last());
       ds.field("bytes", &self.bytes());
+      ds.field("order_by", &self.order_by());
       ds.finish()
   }
 }
@@ -3073,6 +3090,334 @@ impl ::core::fmt::Debug for AcceptedOutput<'_> {
       ds.finish()
   }
 }
+pub enum OrderKeyOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct OrderKey<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for OrderKey<'a> {
+  type Inner = OrderKey<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> OrderKey<'a> {
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 4;
+  pub const VT_KEY: ::flatbuffers::VOffsetT = 6;
+  pub const VT_OWNER: ::flatbuffers::VOffsetT = 8;
+  pub const VT_SINCE_MS: ::flatbuffers::VOffsetT = 10;
+  pub const VT_FINISHED: ::flatbuffers::VOffsetT = 12;
+  pub const VT_UNBROKEN: ::flatbuffers::VOffsetT = 14;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    OrderKey { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args OrderKeyArgs
+  ) -> ::flatbuffers::WIPOffset<OrderKey<'bldr>> {
+    let mut builder = OrderKeyBuilder::new(_fbb);
+    builder.add_finished(args.finished);
+    builder.add_since_ms(args.since_ms);
+    builder.add_owner(args.owner);
+    builder.add_key(args.key);
+    builder.add_inbox(args.inbox);
+    builder.add_unbroken(args.unbroken);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(OrderKey::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn key(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(OrderKey::VT_KEY, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn owner(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(OrderKey::VT_OWNER, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn since_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(OrderKey::VT_SINCE_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn finished(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(OrderKey::VT_FINISHED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn unbroken(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(OrderKey::VT_UNBROKEN, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for OrderKey<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<u64>("key", Self::VT_KEY, false)?
+     .visit_field::<u64>("owner", Self::VT_OWNER, false)?
+     .visit_field::<u64>("since_ms", Self::VT_SINCE_MS, false)?
+     .visit_field::<u64>("finished", Self::VT_FINISHED, false)?
+     .visit_field::<bool>("unbroken", Self::VT_UNBROKEN, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct OrderKeyArgs {
+    pub inbox: u64,
+    pub key: u64,
+    pub owner: u64,
+    pub since_ms: u64,
+    pub finished: u64,
+    pub unbroken: bool,
+}
+impl<'a> Default for OrderKeyArgs {
+  #[inline]
+  fn default() -> Self {
+    OrderKeyArgs {
+      inbox: 0,
+      key: 0,
+      owner: 0,
+      since_ms: 0,
+      finished: 0,
+      unbroken: false,
+    }
+  }
+}
+
+pub struct OrderKeyBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OrderKeyBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(OrderKey::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_key(&mut self, key: u64) {
+    self.fbb_.push_slot::<u64>(OrderKey::VT_KEY, key, 0);
+  }
+  #[inline]
+  pub fn add_owner(&mut self, owner: u64) {
+    self.fbb_.push_slot::<u64>(OrderKey::VT_OWNER, owner, 0);
+  }
+  #[inline]
+  pub fn add_since_ms(&mut self, since_ms: u64) {
+    self.fbb_.push_slot::<u64>(OrderKey::VT_SINCE_MS, since_ms, 0);
+  }
+  #[inline]
+  pub fn add_finished(&mut self, finished: u64) {
+    self.fbb_.push_slot::<u64>(OrderKey::VT_FINISHED, finished, 0);
+  }
+  #[inline]
+  pub fn add_unbroken(&mut self, unbroken: bool) {
+    self.fbb_.push_slot::<bool>(OrderKey::VT_UNBROKEN, unbroken, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> OrderKeyBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    OrderKeyBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<OrderKey<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for OrderKey<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("OrderKey");
+      ds.field("inbox", &self.inbox());
+      ds.field("key", &self.key());
+      ds.field("owner", &self.owner());
+      ds.field("since_ms", &self.since_ms());
+      ds.field("finished", &self.finished());
+      ds.field("unbroken", &self.unbroken());
+      ds.finish()
+  }
+}
+pub enum OrderedPlaceOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct OrderedPlace<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for OrderedPlace<'a> {
+  type Inner = OrderedPlace<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> OrderedPlace<'a> {
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 4;
+  pub const VT_PLACE: ::flatbuffers::VOffsetT = 6;
+  pub const VT_KEY: ::flatbuffers::VOffsetT = 8;
+  pub const VT_SET_ASIDE: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    OrderedPlace { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args OrderedPlaceArgs
+  ) -> ::flatbuffers::WIPOffset<OrderedPlace<'bldr>> {
+    let mut builder = OrderedPlaceBuilder::new(_fbb);
+    builder.add_key(args.key);
+    builder.add_place(args.place);
+    builder.add_inbox(args.inbox);
+    builder.add_set_aside(args.set_aside);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(OrderedPlace::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn place(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(OrderedPlace::VT_PLACE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn key(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(OrderedPlace::VT_KEY, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn set_aside(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(OrderedPlace::VT_SET_ASIDE, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for OrderedPlace<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<u64>("place", Self::VT_PLACE, false)?
+     .visit_field::<u64>("key", Self::VT_KEY, false)?
+     .visit_field::<bool>("set_aside", Self::VT_SET_ASIDE, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct OrderedPlaceArgs {
+    pub inbox: u64,
+    pub place: u64,
+    pub key: u64,
+    pub set_aside: bool,
+}
+impl<'a> Default for OrderedPlaceArgs {
+  #[inline]
+  fn default() -> Self {
+    OrderedPlaceArgs {
+      inbox: 0,
+      place: 0,
+      key: 0,
+      set_aside: false,
+    }
+  }
+}
+
+pub struct OrderedPlaceBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OrderedPlaceBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(OrderedPlace::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_place(&mut self, place: u64) {
+    self.fbb_.push_slot::<u64>(OrderedPlace::VT_PLACE, place, 0);
+  }
+  #[inline]
+  pub fn add_key(&mut self, key: u64) {
+    self.fbb_.push_slot::<u64>(OrderedPlace::VT_KEY, key, 0);
+  }
+  #[inline]
+  pub fn add_set_aside(&mut self, set_aside: bool) {
+    self.fbb_.push_slot::<bool>(OrderedPlace::VT_SET_ASIDE, set_aside, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> OrderedPlaceBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    OrderedPlaceBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<OrderedPlace<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for OrderedPlace<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("OrderedPlace");
+      ds.field("inbox", &self.inbox());
+      ds.field("place", &self.place());
+      ds.field("key", &self.key());
+      ds.field("set_aside", &self.set_aside());
+      ds.finish()
+  }
+}
 pub enum SlipOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -3686,6 +4031,8 @@ impl<'a> Piece<'a> {
   pub const VT_EVENTS: ::flatbuffers::VOffsetT = 36;
   pub const VT_FINISHERS: ::flatbuffers::VOffsetT = 38;
   pub const VT_OUTPUTS: ::flatbuffers::VOffsetT = 40;
+  pub const VT_ORDER_KEYS: ::flatbuffers::VOffsetT = 42;
+  pub const VT_ORDERED_PLACES: ::flatbuffers::VOffsetT = 44;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -3697,6 +4044,8 @@ impl<'a> Piece<'a> {
     args: &'args PieceArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Piece<'bldr>> {
     let mut builder = PieceBuilder::new(_fbb);
+    if let Some(x) = args.ordered_places { builder.add_ordered_places(x); }
+    if let Some(x) = args.order_keys { builder.add_order_keys(x); }
     if let Some(x) = args.outputs { builder.add_outputs(x); }
     if let Some(x) = args.finishers { builder.add_finishers(x); }
     if let Some(x) = args.events { builder.add_events(x); }
@@ -3853,6 +4202,20 @@ impl<'a> Piece<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<AcceptedOutput>>>>(Piece::VT_OUTPUTS, None)}
   }
+  #[inline]
+  pub fn order_keys(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<OrderKey<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<OrderKey>>>>(Piece::VT_ORDER_KEYS, None)}
+  }
+  #[inline]
+  pub fn ordered_places(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<OrderedPlace<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<OrderedPlace>>>>(Piece::VT_ORDERED_PLACES, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Piece<'_> {
@@ -3880,6 +4243,8 @@ impl ::flatbuffers::Verifiable for Piece<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::AuditEvent>>>>("events", Self::VT_EVENTS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Finisher>>>>("finishers", Self::VT_FINISHERS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<AcceptedOutput>>>>("outputs", Self::VT_OUTPUTS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<OrderKey>>>>("order_keys", Self::VT_ORDER_KEYS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<OrderedPlace>>>>("ordered_places", Self::VT_ORDERED_PLACES, false)?
      .finish();
     Ok(())
   }
@@ -3904,6 +4269,8 @@ pub struct PieceArgs<'a> {
     pub events: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::AuditEvent<'a>>>>>,
     pub finishers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Finisher<'a>>>>>,
     pub outputs: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<AcceptedOutput<'a>>>>>,
+    pub order_keys: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<OrderKey<'a>>>>>,
+    pub ordered_places: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<OrderedPlace<'a>>>>>,
 }
 impl<'a> Default for PieceArgs<'a> {
   #[inline]
@@ -3928,6 +4295,8 @@ impl<'a> Default for PieceArgs<'a> {
       events: None,
       finishers: None,
       outputs: None,
+      order_keys: None,
+      ordered_places: None,
     }
   }
 }
@@ -4014,6 +4383,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PieceBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_OUTPUTS, outputs);
   }
   #[inline]
+  pub fn add_order_keys(&mut self, order_keys: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<OrderKey<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_ORDER_KEYS, order_keys);
+  }
+  #[inline]
+  pub fn add_ordered_places(&mut self, ordered_places: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<OrderedPlace<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_ORDERED_PLACES, ordered_places);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PieceBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PieceBuilder {
@@ -4050,6 +4427,8 @@ impl ::core::fmt::Debug for Piece<'_> {
       ds.field("events", &self.events());
       ds.field("finishers", &self.finishers());
       ds.field("outputs", &self.outputs());
+      ds.field("order_keys", &self.order_keys());
+      ds.field("ordered_places", &self.ordered_places());
       ds.finish()
   }
 }

@@ -47,6 +47,7 @@ mod mistakes;
 mod moved_files;
 mod old_node;
 mod one_address;
+mod ordered_pools;
 mod outputs;
 mod pauses;
 mod receiver_fixture;

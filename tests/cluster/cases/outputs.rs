@@ -244,7 +244,8 @@ fn no_output_overtakes_a_refused_one_after_a_worker_was_stopped() {
     let mut worker = fixture.worker("detect", "review");
     let job = worker.take(TIMEOUT).unwrap().unwrap();
     let sender = Sender::connect(fixture.options(), "stopped").unwrap();
-    let place = proto::pools::PoolPlace { name: "detect".to_owned(), inbox: job.head.inbox, place: job.head.seq };
+    let place =
+        proto::pools::PoolPlace { name: "detect".to_owned(), inbox: job.head.inbox, place: job.head.seq, worker: 0 };
     for (crop, number) in "abc".bytes().zip(1..) {
         let output = Image::from_bytes(vec![crop], "crop").to(["review"]);
         sender.send(output.output_of(place.clone(), number.try_into().unwrap())).unwrap();

@@ -98,7 +98,7 @@ fn ids_of_other_inboxes_tell_nothing(fixture: &Fixture) -> Result<Vec<String>, P
     ensure(leased.status == 200, || leased.head.clone())?;
     let sender = Sender::connect(options, "camera").map_err(problem("connect"))?;
     pairs.push([1, 9].map(|place| {
-        let input = PoolPlace { name: "own-pool".to_owned(), inbox: full.inbox, place: InboxSeq(place) };
+        let input = PoolPlace { name: "own-pool".to_owned(), inbox: full.inbox, place: InboxSeq(place), worker: 0 };
         match sender.send(Image::from_bytes(vec![7], "c").to(["full"]).result_of(input)) {
             Err(heliograph::SendError::Refused { refusal, text, .. }) => format!("{refusal:?}: {text}"),
             other => format!("{other:?}"),

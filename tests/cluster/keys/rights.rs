@@ -62,7 +62,7 @@ fn shown<T: Debug>(answer: Result<T, ClientError>) -> String {
 fn result_for_secret(key: &Options) -> String {
     let Ok(sender) = Sender::connect(key.clone(), "scanner") else { return NO.to_owned() };
     let fingerprint = Fingerprint { length: 1, checksum: proto::checksum::crc64(&[7]) };
-    let input = PoolPlace { name: "secret".to_owned(), inbox: InboxId(1), place: InboxSeq(1) };
+    let input = PoolPlace { name: "secret".to_owned(), inbox: InboxId(1), place: InboxSeq(1), worker: 0 };
     let source = Arc::new(MemorySource(vec![7].into()));
     let sent = sender.start(Image::new(source).fingerprint(fingerprint).named("a.png").to(["cam"]).result_of(input));
     match sent.and_then(PendingImage::wait) {

@@ -202,6 +202,7 @@ fn ready(script: &mut Script<'_>, model: &Model) -> Ready {
         input: None,
         routed: None,
         output: None,
+        worker: 0,
     }
 }
 

@@ -45,7 +45,8 @@ pub fn bundle() -> Bundle {
 pub fn bundle_of_results() -> Bundle {
     let mut bundle = bundle();
     for (image, output) in bundle.images.iter_mut().zip([0, 2]) {
-        image.input = Some(Box::new(PoolPlace { name: "detect".to_owned(), inbox: INBOX, place: InboxSeq(14) }));
+        image.input =
+            Some(Box::new(PoolPlace { name: "detect".to_owned(), inbox: INBOX, place: InboxSeq(14), worker: 0 }));
         image.output = output;
         image.proof = 0xbeef;
     }

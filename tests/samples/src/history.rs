@@ -45,6 +45,7 @@ pub(super) fn records() -> impl Iterator<Item = RecordBody> {
         HistoryChange::for_cluster(HistoryAction::Trim { bytes: 500 }),
     ];
     let forward = ForwardRecord {
+        order_keys: Vec::new(),
         session: SessionId(9),
         source: (InboxId(4), InboxSeq(8)),
         previous: InboxSeq(6),
@@ -136,6 +137,7 @@ pub(super) fn later_requests(request: RequestId) -> [ClientRequest; 2] {
 
 pub(super) fn restricted_forward() -> RecordBody {
     RecordBody::Forward(ForwardRecord {
+        order_keys: Vec::new(),
         session: SessionId(9),
         source: (InboxId(4), InboxSeq(8)),
         previous: InboxSeq(0),

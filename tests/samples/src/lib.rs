@@ -28,6 +28,7 @@ mod copies;
 mod elections;
 mod health;
 mod history;
+mod key_order;
 mod load;
 mod pages;
 mod pools;
@@ -431,6 +432,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
     .chain([ClientRequest::Elections { request: REQUEST }])
     .chain([ClientRequest::Activity { request: REQUEST, name: "detect".into(), first: INBOX }])
     .chain([bundle(), bundle_of_results()].map(ClientRequest::Bundle))
+    .chain(key_order::requests())
     .collect()
 }
 
@@ -594,6 +596,7 @@ pub fn client_replies() -> Vec<ClientReply> {
         vec![audit::reply(REQUEST)],
         copies::replies(REQUEST),
         load::replies(REQUEST),
+        key_order::replies(),
         vec![ClientReply::Elections { request: REQUEST, elections: elections::list() }],
         vec![
             ClientReply::Activity { request: REQUEST, page: activity::page() },
@@ -636,6 +639,7 @@ fn inbox_status(name: &str) -> InboxStatus {
 
 fn waiting_image() -> WaitingImage {
     WaitingImage {
+        turn: None,
         seq: InboxSeq(16),
         image: IMAGE,
         fingerprint: FINGERPRINT,
@@ -926,6 +930,7 @@ pub fn peer_messages() -> Vec<PeerMessage> {
     all.push(PeerMessage::StoreBundle(store_bundle()));
     all.push(PeerMessage::Listening { inbox: INBOX });
     all.extend(copies::peer_messages());
+    all.extend(key_order::peer_messages());
     all.push(PeerMessage::Receiving { inboxes: vec![INBOX, InboxId(40)] });
     all.extend(leader_answers().into_iter().map(|body| PeerMessage::Reply { request: REQUEST, body }));
     all
@@ -1015,6 +1020,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
         runs::request(),
         LeaderRequest::RepairRate { bytes_per_second: 9 << 20 },
         LeaderRequest::Activity { name: "detect".into(), first: INBOX },
+        LeaderRequest::StandBy { standby: Some(key_order::standby()) },
     ]
 }
 
@@ -1033,6 +1039,7 @@ pub fn leader_answers() -> Vec<LeaderReply> {
         LeaderReply::Dropped(inbox_dropped()),
         LeaderReply::InboxChanged(pools::changed(INBOX, waiting_image())),
         LeaderReply::Activity(activity::page()),
+        LeaderReply::Standbys(key_order::standbys()),
     ]
 }
 
@@ -1142,6 +1149,7 @@ pub fn records() -> Vec<Record> {
         .map(with_time)
         .chain([audit::record()])
         .chain(elections::records())
+        .chain(key_order::records())
         .collect()
 }
 
@@ -1189,6 +1197,7 @@ pub fn pieces() -> Vec<SnapshotPiece> {
     let archived = SnapshotPiece { head: Some(SnapshotHead { archives, ..head.clone() }), ..SnapshotPiece::default() };
     let chained = SnapshotHead { chain: Some(9), checkpoints: vec![health::CHECKPOINT], ..head.clone() };
     let inbox = InboxItem {
+        order_by: String::new(),
         inbox: INBOX,
         name: "gallery".into(),
         acked: InboxSeq(15),
@@ -1247,6 +1256,7 @@ pub fn pieces() -> Vec<SnapshotPiece> {
         archived,
         SnapshotPiece { head: Some(elected), ..SnapshotPiece::default() },
         pools::postponed_piece(inbox.clone()),
+        key_order::piece(inbox.clone()),
         pools::lapsed_piece(pools::piece(inbox.clone(), undelivered.clone())),
         pools::piece(inbox, undelivered.clone()),
         SnapshotPiece {
@@ -1283,6 +1293,7 @@ pub fn ready() -> Ready {
         input: None,
         routed: None,
         output: None,
+        worker: 0,
     }
 }
 
@@ -1294,7 +1305,7 @@ fn as_result(message: &Message) -> Option<Message> {
         Message::Peer(PeerMessage::Request { body: LeaderRequest::Intent(intent), .. }) => &mut intent.input,
         _ => return None,
     };
-    *input = Some(Box::new(PoolPlace { name: "detect".to_owned(), inbox: INBOX, place: InboxSeq(14) }));
+    *input = Some(Box::new(PoolPlace { name: "detect".to_owned(), inbox: INBOX, place: InboxSeq(14), worker: 0 }));
     Some(message)
 }
 

@@ -20,6 +20,7 @@ const RULES: Rules = Rules {
     attempt_ms: Some(9000),
     attempts: Some(3),
     delay_ms: None,
+    stops_key: None,
 };
 
 fn work() -> WorkStatus {
@@ -29,7 +30,7 @@ fn work() -> WorkStatus {
 pub(super) fn changes(inbox: InboxId, seal: &str) -> impl Iterator<Item = InboxChange> + use<> {
     let places = || vec![InboxSeq(4), InboxSeq(9)];
     let actions = [
-        InboxAction::Configure { is_pool: true, rules: RULES, seal: seal.to_owned() },
+        InboxAction::Configure { is_pool: true, rules: RULES, seal: seal.to_owned(), order_by: String::new() },
         InboxAction::Lease { lease: u64::MAX - 1, lease_ms: 3000, place: InboxSeq(5), done: InboxSeq(6), wait_ms: 700 },
         InboxAction::Renew { lease: 8, lease_ms: 4000 },
         InboxAction::Done { places: places() },

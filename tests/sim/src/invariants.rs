@@ -3,6 +3,7 @@
 pub(crate) mod cluster;
 pub(crate) mod deduplication;
 pub(crate) mod elections;
+pub(crate) mod key_order;
 pub(crate) mod keys;
 pub(crate) mod limits;
 pub(crate) mod oracle;

@@ -139,6 +139,7 @@ fn run_all(arguments: &Arguments, jobs: usize) -> ExitCode {
         pools: mutant == Mutant::None || mutants::needs_pools(mutant),
         visitors: mutant == Mutant::None || mutants::needs_visitors(mutant),
         history: mutant == Mutant::None || mutants::history_schedule(mutant).is_some(),
+        order: mutant == Mutant::None || mutants::needs_order(mutant),
         bundles: mutant == Mutant::None || mutants::needs_bundles(mutant),
         mask: arguments.faults,
         focus: if arguments.focus == FaultMask::NONE { mutants::focus(mutant) } else { arguments.focus },
@@ -214,6 +215,7 @@ fn summary(sum: &RunSummary, seeds: u64, failures: u64, took: Duration) {
     let faults: Vec<String> =
         Fault::ALL.into_iter().map(|fault| format!("{} {}", fault.name(), sum.faults.of(fault))).collect();
     println!("faults: {}", faults.join(", "));
+    println!("ordered pools: {} images finished in their turn, {} leased ahead", sum.in_turn, sum.ahead);
     println!("bundles: {}", sum.bundles);
     println!(
         "{seeds} seeds in {:.0} s: {:.2} simulated hours, {} images, {} deliveries checked, {} answers that no more images wait, {} answers that an image was received, {} images checked while called healthy, {} leases, {} images in batches, {} results, {} queries checked, {} images retained, {} forwarded, {} passed on, {} routed, {} records overtaken by a route, {} erased, {} sealed files on tracks, {} records committed, {} checks, \

@@ -16,7 +16,8 @@ pub use crate::users::pipeline::worker::with_worker_mutant;
 use crate::world::WorldPlan;
 
 /// They need schedules that are seldom drawn: tests of `logic` have them.
-pub const CAUGHT_BY_LOGIC: [Mutant; 7] = [
+pub const CAUGHT_BY_LOGIC: [Mutant; 8] = [
+    Mutant::KeysWander,
     Mutant::EraseStopsAtGaps,
     Mutant::InputWithoutResult,
     Mutant::VotersTwice,
@@ -107,6 +108,20 @@ pub fn needs_pools(mutant: Mutant) -> bool {
             | Mutant::GraceByWallClock
             | Mutant::CorrectionIgnored
             | Mutant::DedupByLogTime
+    ) || needs_order(mutant)
+}
+
+/// Whether a mutant does harm only in ordered pools.
+pub fn needs_order(mutant: Mutant) -> bool {
+    matches!(
+        mutant,
+        Mutant::FinishOutOfTurn
+            | Mutant::FormerOwnerFinishes
+            | Mutant::KeyAtTwoWorkers
+            | Mutant::RunSurvivesFailure
+            | Mutant::RetryOvertaken
+            | Mutant::StoppedKeyGoesOn
+            | Mutant::MoveUnannounced
     )
 }
 
@@ -161,6 +176,7 @@ fn network_schedule(mutant: Mutant) -> Option<fn(&mut Run)> {
         Mutant::PortUnjudged => |run| _ = run.node_is_half_broken(Defect::SlowPort, false),
         Mutant::PortUncompared => |run| _ = run.node_is_half_broken(Defect::SlowFromStart, false),
         Mutant::WithdrawWhileUploading => Run::image_behind_a_slow_upload_is_not_withdrawn,
+        Mutant::StandbyOvertakes => Run::standby_takes_over,
         Mutant::LossUnjudged => Run::lossy_leader_is_avoided,
         Mutant::FarUnjudged => Run::far_leader_is_used_last,
         Mutant::BusyPortIsSlow => Run::full_port_is_not_slow,
@@ -205,6 +221,7 @@ fn failure_of(mutant: Mutant, seed: u64, planted: Mutant) -> Option<Violation> {
         pools: needs_pools(mutant),
         visitors: needs_visitors(mutant),
         bundles: needs_bundles(mutant),
+        order: needs_order(mutant),
         ..RunLimits::FULL
     };
     // A schedule expects that every node which joins is admitted.

@@ -81,6 +81,8 @@ pub struct RunLimits {
     pub volumes: bool,
     /// In half of the seeds, senders know bundles, and send bursts of small images.
     pub bundles: bool,
+    /// In half of the seeds, the pools are ordered by a key.
+    pub order: bool,
 }
 
 impl RunLimits {
@@ -99,6 +101,7 @@ impl RunLimits {
         history: false,
         volumes: false,
         bundles: false,
+        order: false,
     };
 }
 
@@ -119,6 +122,10 @@ pub struct RunSummary {
     pub batched: u64,
     /// Results of workers that were accepted.
     pub results: u64,
+    /// Images of ordered pools that were finished in their turn.
+    pub in_turn: u64,
+    /// Images that were leased behind another one of their key.
+    pub ahead: u64,
     /// Answers to searches and other queries that were checked.
     pub answers: u64,
     /// Places at which a received image was retained.
@@ -185,6 +192,8 @@ impl RunSummary {
         self.leases += done.leases;
         self.batched += done.batched;
         self.results += done.results;
+        self.in_turn += done.in_turn;
+        self.ahead += done.ahead;
         self.answers += done.answers;
         self.retained += done.retained;
         self.forwards += done.forwards;
@@ -674,6 +683,8 @@ impl Run {
             leases: self.world.checks.pools.leased,
             batched: self.world.checks.pools.batched,
             results: self.world.checks.pools.results,
+            in_turn: self.world.checks.pools.order.finished_in_turn,
+            ahead: self.world.checks.pools.order.leased_ahead,
             answers: self.world.checks.queries.answers,
             retained: history.stays.values().filter(|stay| stay.retained.is_some()).count() as u64,
             forwards: history.forwards(),
@@ -1179,7 +1190,8 @@ impl Run {
                 self.world.join();
             }
         }
-        self.pipeline = if limits.pools { Some(Pipeline::new(&mut self.world, seed)) } else { None };
+        let is_ordered = limits.order && !self.world.plan.is_mixed && (seed / 2).is_multiple_of(2);
+        self.pipeline = if limits.pools { Some(Pipeline::new(&mut self.world, seed, is_ordered)) } else { None };
         self.history_user =
             if limits.history { Some(HistoryUser::new(&mut self.world, TaskSource::Drawing)) } else { None };
         let inboxes = OWN.into_iter().chain(POOLS).map(str::to_owned).collect();

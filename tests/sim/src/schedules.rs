@@ -25,6 +25,7 @@ pub(crate) mod selftest;
 pub mod size;
 pub(crate) mod slow;
 pub(crate) mod stalls;
+pub(crate) mod standbys;
 pub(crate) mod store;
 pub mod take_back;
 pub(crate) mod unheard_leases;

@@ -70,6 +70,7 @@ fn every_kind_of_record_and_request_occurs() {
         healthy(1, 3).elections_are_explained();
         healthy(1, 3).self_test_touches_no_image();
         healthy(1, 3).every_node_reports_a_worker();
+        healthy(1, 3).standby_takes_over();
         healthy(1, 3).refusals_are_shown_and_forgotten();
         healthy(1, 3).track_outlasts_sessions(1);
         healthy(1, 3).bring_lost_bytes_back();

@@ -2,10 +2,10 @@
 
 mod outage;
 
-use std::io::IsTerminal;
+use std::io::{ErrorKind, IsTerminal};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use admin::access::connect::{self, Nodes, StallMonitor};
@@ -15,7 +15,9 @@ use admin::text::numbers::counted;
 use clap::Args;
 use heliograph::connecting::actions::SessionFailure;
 use heliograph::files::file_name::{printable, printable_path};
-use heliograph::{Client, ClientError, DirectoryInbox, Layout, Naming, Options, PoolDirectory, StoredFile};
+use heliograph::{
+    Client, ClientError, DirectoryInbox, Layout, Naming, Options, PoolDirectory, StoredFile, default_name,
+};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use proto::refusal::Refusal;
 use serde_json::json;
@@ -30,6 +32,9 @@ use crate::terminal::notices;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Shortest wait. Images that have already arrived are always taken.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
+/// A receiver that stands by looks for an interrupt this often, and in an outage after the deadline.
+const STANDBY_STEP: Duration = Duration::from_millis(500);
+const STANDBY_DEADLINE: Duration = Duration::from_secs(8);
 /// How long the last acknowledgements may take to be committed.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -39,7 +44,7 @@ Each image becomes a file that is named after its place in the inbox, such as 00
 acknowledged once the file is synced. Existing files are never replaced. Without --follow, the command ends when \
 the inbox is empty.
 
-An inbox has one receiver at a time, and a new one takes over. Keep the file .heliograph-inbox in DIR: it stops a \
+An inbox has one receiver at a time, and a new one takes over, unless it has --standby. Keep the file .heliograph-inbox in DIR: it stops a \
 later run from storing an image twice.
 
 Examples:
@@ -55,6 +60,10 @@ pub struct InboxArguments {
     /// Keep receiving until interrupted, through any outage or change of the key file.
     #[arg(long)]
     pub follow: bool,
+    /// Wait while the inbox has another receiver, and take over when that ends or falls silent. If another one takes
+    /// over, stand by again. This implies --follow.
+    #[arg(long)]
+    pub standby: bool,
     /// Directory for the files; created if missing.
     #[arg(long, default_value = ".", value_name = "DIR")]
     pub out: PathBuf,
@@ -115,8 +124,8 @@ fn receive_all(arguments: &InboxArguments) -> Result<(), Failure> {
     let mut options = connect::options(&arguments.nodes)?;
     options.seals.keeps_unopened = arguments.keep_sealed;
     options.seals.own = connect::seal_key_file(arguments.seal_key.as_deref(), &arguments.name)?;
-    if arguments.follow {
-        return follow(arguments, &options);
+    if arguments.follow || arguments.standby {
+        return follow(&InboxArguments { follow: true, ..arguments.clone() }, &options);
     }
     let monitor = StallMonitor::start(&arguments.nodes, notices::print)?;
     let opened = open(arguments, &options)?;
@@ -151,18 +160,87 @@ fn follow(arguments: &InboxArguments, options: &Options) -> Result<(), Failure> 
         let options = options.clone();
         move || open(&arguments, &options)
     };
-    while let Some(opened) = outage.retry(&stop, opener.clone())? {
+    let mut must_stand_by = arguments.standby;
+    if must_stand_by {
+        DirectoryInbox::check(options, &arguments.name, &arguments.out)?;
+    }
+    while !must_stand_by || stand_by(arguments, options, &stop, &mut outage)? {
+        let opened = match outage.retry(&stop, opener.clone()) {
+            // The two share a directory, and the other one is frozen.
+            Err(ClientError::File { path, error }) if arguments.standby && error.kind() == ErrorKind::ResourceBusy => {
+                note!("helio: another receiver still locks {}: end it, if it hangs", printable_path(&path));
+                must_stand_by = true;
+                continue;
+            }
+            opened => opened?,
+        };
+        let Some(opened) = opened else { break };
         let mut inbox = match opened {
             OpenedInbox::Pool(pool) => return work(arguments, &stop, pool.with_retries_until(stop.clone())),
             OpenedInbox::Ordered(inbox) => inbox,
         };
         let outcome = receive(arguments, &stop, &mut inbox, &mut counts, Some(&mut outage));
-        if !outcome.as_ref().is_err_and(|error| outage.is_transient(error)) {
+        must_stand_by =
+            arguments.standby && matches!(outcome, Err(ClientError::Session(SessionFailure::Superseded { .. })));
+        if must_stand_by {
+            note!("helio: another receiver has taken over {}", arguments.name);
+        } else if !outcome.as_ref().is_err_and(|error| outage.is_transient(error)) {
             finish(&mut inbox, outcome)?;
             break;
         }
     }
     report_damaged(counts.damaged)
+}
+
+/// Refuses now what would fail only at the takeover.
+fn check_standby(client: &mut Client, name: &str, options: &Options) -> Result<(), ClientError> {
+    let inbox = client.inbox(name)?;
+    let text = match &options.seals.own {
+        _ if inbox.pool.is_some() => {
+            format!("{name} is a pool, whose receivers all work at once: replace --standby by --follow")
+        }
+        Some(key) if !inbox.seal.is_empty() && !key.exists() => {
+            format!("{name} is sealed: copy its key to {}, or add --keep-sealed", printable_path(key))
+        }
+        _ => return Ok(()),
+    };
+    Err(ClientError::Refused { refusal: Refusal::BadRequest, text })
+}
+
+/// Waits for this receiver's turn. False once `stop` is set.
+fn stand_by(
+    arguments: &InboxArguments,
+    options: &Options,
+    stop: &AtomicBool,
+    outage: &mut OutageRetries,
+) -> Result<bool, ClientError> {
+    static RECEIVER: LazyLock<String> = LazyLock::new(default_name);
+    let name = &arguments.name;
+    let mut client = Client::new(Options { deadline: Some(STANDBY_DEADLINE), ..options.clone() })?;
+    let mut is_waiting = false;
+    while !stop.load(Ordering::Acquire) {
+        let checked = if is_waiting { Ok(()) } else { check_standby(&mut client, name, options) };
+        match checked.and_then(|()| client.stand_by(name, &RECEIVER, STANDBY_STEP)) {
+            Ok(has_turn) => {
+                outage.on_connected();
+                if !std::mem::replace(&mut is_waiting, true) {
+                    note!("helio: {} stands by for {name}", *RECEIVER);
+                }
+                if has_turn {
+                    note!("helio: {} takes over {name}", *RECEIVER);
+                    return Ok(true);
+                }
+            }
+            Err(error) if outage.is_transient(&error) => {
+                outage.on_silence(&error);
+                // A session that has failed stays so.
+                client = Client::new(Options { deadline: Some(STANDBY_DEADLINE), ..options.clone() })?;
+                std::thread::sleep(STANDBY_STEP);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(false)
 }
 
 fn open(arguments: &InboxArguments, options: &Options) -> Result<OpenedInbox, ClientError> {

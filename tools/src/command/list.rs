@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use admin::access::connect::{self, Nodes};
 use admin::inboxes::pages::{first_page, require_leader_contact};
-use admin::inboxes::{history, retention, rules};
+use admin::inboxes::{history, order, retention, rules};
 use admin::text::numbers::{counted, grouped};
 use admin::text::utc_time::{age, now_ms};
 use clap::Args;
@@ -28,8 +28,8 @@ The columns are:
   waiting  images that were accepted and not yet received
   places   the places of the first and the last of them
   oldest   how long ago the first of them was accepted
-  notes    limits, history, deleted images, and the state of a pool, whose `fresh` images were
-           never leased, and whose `waiting` ones wait for a retry
+  notes    limits, history, deleted images, receivers that stand by, and the state of a pool, whose
+           `fresh` images were never leased, and whose `waiting` ones wait for a retry
 
 A key sees only the names for which it may receive. Routes are named below the table, but not in the JSON. Without \
 a leader the list may be out of date, and the exit code is 4.
@@ -57,6 +57,8 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
     let postponed = client.postponed_limits()?;
     let postponed: BTreeMap<_, _> = postponed.iter().map(|change| (change.inbox, change)).collect();
     let histories = client.histories()?;
+    // Only the leader knows them.
+    let standbys = if page.contact { client.standbys()? } else { Vec::new() };
     let mut names = 0;
     let mut images = 0;
     let mut bytes = 0;
@@ -71,10 +73,14 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
             let inbox = &InboxStatus { receivers: newer.as_ref().unwrap_or(inbox).receivers, ..inbox.clone() };
             let later = postponed.get(&Some(inbox.inbox)).copied();
             let history = history::lookup(&histories, inbox.inbox).cloned().unwrap_or_default();
+            let waiting = standbys.iter().filter(|standby| standby.name == inbox.name);
+            let standbys = Vec::from_iter(waiting.map(|standby| standby.receiver.as_str()));
             if arguments.json {
-                say!("{}", json_of(inbox, later, &history));
+                let mut line = json_of(inbox, later, &history);
+                line["standbys"] = json!(standbys);
+                say!("{line}");
             } else {
-                table.add(inbox, later, &history);
+                table.add(inbox, notes_of(inbox, later, &history, &standbys));
             }
         }
         let Some(last) = page.inboxes.last().filter(|_| page.more) else { break };
@@ -116,12 +122,17 @@ fn json_of(inbox: &InboxStatus, postponed: Option<&PostponedLimits>, history: &I
         "retained": { "images": history.images, "bytes": history.bytes, "oldest_ms": (history.images > 0).then_some(history.oldest_ms) },
         "pool": inbox.pool.map(|pool| json!({
             "fresh": inbox.images - pool.attempted(), "leased": pool.leased, "waiting": pool.waiting, "failed": pool.failed,
-            "workers": inbox.receivers,
+            "workers": inbox.receivers, "order": inbox.order.as_deref().map(order::json_of),
         })),
     })
 }
 
-fn notes_of(inbox: &InboxStatus, postponed: Option<&PostponedLimits>, history: &InboxHistory) -> String {
+fn notes_of(
+    inbox: &InboxStatus,
+    postponed: Option<&PostponedLimits>,
+    history: &InboxHistory,
+    standbys: &[&str],
+) -> String {
     let pool = inbox.pool.map(|pool| {
         let [fresh, leased, waiting, failed] =
             [inbox.images - pool.attempted(), pool.leased, pool.waiting, pool.failed].map(grouped);
@@ -135,6 +146,10 @@ fn notes_of(inbox: &InboxStatus, postponed: Option<&PostponedLimits>, history: &
         parts.push("full".to_owned());
     }
     parts.extend(pool);
+    parts.extend(inbox.order.as_deref().map(order::text_of));
+    if !standbys.is_empty() {
+        parts.push(format!("standing by: {}", standbys.join(", ")));
+    }
     if inbox.expired > 0 {
         parts.push(format!("{} expired", grouped(inbox.expired)));
     }
@@ -163,7 +178,7 @@ impl Rows {
         Rows { rows: Vec::new(), now_ms: now_ms() }
     }
 
-    fn add(&mut self, inbox: &InboxStatus, postponed: Option<&PostponedLimits>, history: &InboxHistory) {
+    fn add(&mut self, inbox: &InboxStatus, notes: String) {
         let InboxStatus { name, acked, images, oldest_ms, .. } = inbox;
         let places = (*images > 0 && inbox.pool.is_none()).then(|| format!("{}-{}", acked.0 + 1, acked.0 + images));
         let age = (*images > 0).then(|| age(self.now_ms.saturating_sub(*oldest_ms)));
@@ -174,7 +189,7 @@ impl Rows {
             grouped(inbox.waiting_bytes()),
             places,
             age,
-            notes_of(inbox, postponed, history),
+            notes,
         ]);
         if self.rows.len() == ROWS_MAX {
             self.print();

@@ -107,7 +107,14 @@ fn old_inbox(inbox: &Format1Inbox) -> OldInbox {
         // Both formats have the same checksum, so the new cluster checks the bytes against what the first sender had.
         fingerprint: Fingerprint { length: image.length, checksum: image.checksum },
     });
-    OldInbox { id: inbox.id, name: inbox.name.clone(), seal: String::new(), pool: None, images: images.collect() }
+    OldInbox {
+        id: inbox.id,
+        name: inbox.name.clone(),
+        seal: String::new(),
+        pool: None,
+        order_by: String::new(),
+        images: images.collect(),
+    }
 }
 
 struct OldBytes(OldImageBytes);

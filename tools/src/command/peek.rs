@@ -91,6 +91,7 @@ fn list(client: &mut Client, arguments: &PeekArguments, wanted: &Details) -> Res
     let mut failed = 0;
     let mut head = vec!["place", "from", "name", "bytes", "waiting since", "modified", "type", "labels"];
     head.extend(inbox.pool.iter().flat_map(|_| ["stage", "attempts", "last reason"]));
+    head.extend(inbox.order.iter().map(|_| "key"));
     loop {
         let mut table = Table::new(&head);
         // Images that come later are not listed, or a busy inbox would have no end.
@@ -165,6 +166,9 @@ fn row_of(image: &WaitingImage, now_ms: u64) -> Vec<String> {
         }
         None => ["fresh", "0", "-"].map(str::to_owned),
     });
+    row.extend(
+        image.turn.iter().map(|turn| format!("{:?}{}", turn.key, if turn.stops_key { ", stopped" } else { "" })),
+    );
     row
 }
 
@@ -176,6 +180,7 @@ fn json_of(image: &WaitingImage) -> serde_json::Value {
         "work": image.work.as_ref().map(|work| json!({
             "stage": work.stage.to_string(), "attempts": work.attempts, "reason": work.reason,
         })),
+        "turn": image.turn.as_ref().map(|turn| json!({ "order_key": turn.key, "stops_key": turn.stops_key })),
     });
     details::add_to_json(line, "path", &image.details)
 }

@@ -12,7 +12,8 @@ use clap::Args;
 use heliograph::{Client, ClientError, PostponedLimits, Query, Retention, Rules};
 use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
-use proto::name::check_receiver;
+use proto::key_order::ORDER_BY_ORIGIN;
+use proto::name::{check_name, check_receiver};
 use proto::refusal::Refusal;
 use seal::Keys;
 use serde_json::json;
@@ -24,7 +25,7 @@ use crate::terminal::notices::Stderr;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 An inbox has one receiver, which gets its images in order. A pool shares its images among any number of workers. \
-The kind is fixed when a name is first registered. Run the command again to change limits; those that you do not \
+The kind and a pool's order are fixed when a name is first registered. Run the command again to change limits; those that you do not \
 name stay.
 
 If a change would delete waiting or retained images, the command asks first. In a script, a limit on waiting \
@@ -33,6 +34,7 @@ images is postponed by ten minutes, and a shorter retention needs --yes.
 Examples:
   helio register gallery archive
   helio register detect --pool --retain-for 7d --retain-bytes 2T
+  helio register track --pool --order-by origin
   helio register preview --ttl 2d --max-bytes 500G --when-full drop-oldest
 
 Manual: docs/guides/workers.md, docs/guides/history.md, docs/operate/security.md")]
@@ -43,6 +45,10 @@ pub struct RegisterArguments {
     /// Make it a pool, whose images are shared by workers.
     #[arg(long)]
     pub pool: bool,
+    /// Keep the pool's images in order within each key, at one worker. The key is the `origin` of an image, which is its
+    /// first sender, or else the value of the label with this name.
+    #[arg(long, value_name = "KEY", requires = "pool", value_parser = parse_order)]
+    pub order_by: Option<String>,
     /// Apply a limit at once and without asking, even if it deletes waiting or retained images.
     #[arg(long)]
     pub yes: bool,
@@ -75,6 +81,15 @@ fn refuse_keep_for(_: &str) -> Result<String, &'static str> {
          To keep received images, use --retain-for")
 }
 
+fn parse_order(text: &str) -> Result<String, String> {
+    if text != ORDER_BY_ORIGIN && text.eq_ignore_ascii_case(ORDER_BY_ORIGIN) {
+        return Err("write `origin` in lower case".to_owned());
+    }
+    check_name(text)
+        .map(|()| text.to_owned())
+        .map_err(|error| format!("give `origin`, or the name of a label: {error}"))
+}
+
 impl RegisterArguments {
     /// Whether the arguments set more than names and keys.
     fn has_rules(&self) -> bool {
@@ -85,6 +100,11 @@ impl RegisterArguments {
 /// Registers the names one after the other; a known one keeps its inbox.
 pub fn run(arguments: &RegisterArguments) -> Result<(), Failure> {
     arguments.retention.check()?;
+    // Before a key file is made.
+    if arguments.seal && arguments.order_by.as_deref().is_some_and(|by| by != ORDER_BY_ORIGIN) {
+        let text = "no node can read the labels of sealed images: use `--order-by origin`, or leave out --seal";
+        return Err(Failure::new(Cause::Usage, text.to_owned()));
+    }
     let is_local = arguments.seal || arguments.has_rules() || arguments.retention.is_given();
     for name in &arguments.names {
         check_receiver(name).map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
@@ -249,12 +269,25 @@ fn configure(
 ) -> Result<RegisterOutcome, Failure> {
     let change = arguments.rules.change();
     let at_once = if start == LimitStart::Now { change } else { change.without_limits() };
-    let inbox = client.configure(name, arguments.pool, at_once, public)?;
+    let inbox = client.configure_as(
+        name,
+        arguments.pool,
+        arguments.order_by.as_deref().unwrap_or_default(),
+        at_once,
+        public,
+    )?;
     let status = client.inbox(name)?;
     if start == LimitStart::AfterGrace {
         client.postpone_limits(Some(&status), change.limits(), GRACE)?;
     }
-    let words = status.pool.map(|_| "a pool".to_owned()).into_iter().chain(rules::text_of(&status.rules)).collect();
+    let order = status.order.as_deref().map(admin::inboxes::order::rule_of);
+    let words = status
+        .pool
+        .map(|_| "a pool".to_owned())
+        .into_iter()
+        .chain(order)
+        .chain(rules::text_of(&status.rules))
+        .collect();
     Ok(RegisterOutcome { inbox, words, postponed: postponed_of(client, Some(inbox))? })
 }
 

@@ -177,6 +177,7 @@ fn old_inbox(SalvagedInbox { receiver, copies: images }: &SalvagedInbox) -> OldI
         seal: receiver.seal.clone(),
         // Limits would delete or refuse what is being saved.
         pool: receiver.is_pool.then(|| receiver.rules.without_limits()),
+        order_by: receiver.order_by.clone(),
         images: images.iter().map(old_image).collect(),
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use admin::access::connect::{self, Nodes};
+use admin::inboxes::order::StoppedPool;
 use admin::inboxes::{history, retention};
 use admin::routing::case_misses::CaseMiss;
 use admin::status::health;
@@ -12,7 +13,7 @@ use admin::text::numbers::{counted, grouped};
 use admin::text::utc_time::now_ms;
 use clap::Args;
 use heliograph::health::{Health, HealthIssue};
-use heliograph::{Histories, Options, Retention, RouteStatus};
+use heliograph::{Client, Histories, Options, Retention};
 use proto::ids::NodeId;
 use proto::versions::Version;
 
@@ -50,22 +51,25 @@ pub fn run(arguments: &StatusArguments) -> Result<(), Failure> {
     let options = connect::pinned_options(&arguments.nodes)?;
     let survey = collect_bounded(&options);
     let histories = health::histories(&options, &survey);
-    let routes = routes(&options, &survey).unwrap_or_default();
+    let mut client = newest_node(&options, &survey);
+    let routes = client.as_mut().and_then(|client| client.routes().ok()).unwrap_or_default();
+    let stopped = client.as_mut().and_then(|client| StoppedPool::find_all(client).ok()).unwrap_or_default();
     let misses: Vec<CaseMiss<'_>> = routes.iter().flat_map(CaseMiss::all_of).collect();
     if arguments.json {
         let mut report = health::json_of(&survey, histories.as_ref());
         report["case_misses"] = misses.iter().map(CaseMiss::json).collect();
+        report["stopped_pools"] = stopped.iter().map(StoppedPool::json).collect();
         say!("{report:#}");
     } else {
-        print(&survey, histories.as_ref(), &misses);
+        print(&survey, histories.as_ref(), &misses, &stopped);
     }
     Ok(survey.verdict()?)
 }
 
-/// The routes, as the node with the newest state knows them.
-fn routes(options: &Options, survey: &Survey) -> Option<Vec<RouteStatus>> {
+/// A client of the node with the newest state.
+fn newest_node(options: &Options, survey: &Survey) -> Option<Client> {
     let (address, _) = survey.nodes.get(&survey.newest()?.node)?;
-    survey::client_for_node(options, address, STATUS_TIMEOUT)?.routes().ok()
+    survey::client_for_node(options, address, STATUS_TIMEOUT)
 }
 
 /// Says which version is enabled, and which each node runs.
@@ -95,7 +99,7 @@ fn text_of_history(all: &Histories) -> String {
     )
 }
 
-fn print(survey: &Survey, histories: Option<&Histories>, misses: &[CaseMiss<'_>]) {
+fn print(survey: &Survey, histories: Option<&Histories>, misses: &[CaseMiss<'_>], stopped: &[StoppedPool]) {
     if let Some(newest) = survey.newest() {
         let leader = survey.leader().map_or("none".to_owned(), |leader| leader.to_string());
         say!("cluster {}  leader {leader}  term {}  committed {}", newest.cluster, newest.term.0, newest.committed);
@@ -166,6 +170,9 @@ fn print(survey: &Survey, histories: Option<&Histories>, misses: &[CaseMiss<'_>]
     }
     for miss in misses {
         say!("{}", miss.text());
+    }
+    for pool in stopped {
+        say!("{}", pool.text());
     }
     for (link, issue) in survey.links() {
         let state =

@@ -84,8 +84,15 @@ pub fn run(arguments: &WorkArguments) -> Result<(), Failure> {
     if stop.load(Ordering::Acquire) {
         return Err(Failure::new(Cause::Interrupted, format!("interrupted; images may still wait for {name}")));
     }
-    if let Some(pool) = Client::new(options)?.inbox(name)?.pool.filter(|pool| pool.failed > 0) {
+    let status = Client::new(options)?.inbox(name)?;
+    if let Some(pool) = status.pool.filter(|pool| pool.failed > 0) {
         note!("helio: {} failed: see `helio peek {name} --failed`", counted(pool.failed, "image"));
+        if let Some(order) = status.order.filter(|order| order.stopped_images > 0) {
+            note!(
+                "helio: stopped keys hold up {}: retry or drop the failed ones",
+                counted(order.stopped_images, "image")
+            );
+        }
     } else if !has_run.load(Ordering::Relaxed) && !arguments.json {
         note!("helio: the pool {name} is empty");
     }
@@ -122,9 +129,7 @@ fn open(arguments: &WorkArguments, options: &Options, first: Option<&Worker>) ->
     if first.is_none() && !arguments.outputs_to.is_empty() {
         // A mistyped name would fail one image after another.
         let mut client = Client::new(Options { cluster: worker.cluster(), ..options.clone() })?;
-        for name in arguments.outputs_to.iter().filter(|name| !is_remote(name)) {
-            client.inbox(name)?;
-        }
+        client.seals(&Vec::from_iter(arguments.outputs_to.iter().filter(|name| !is_remote(name)).cloned()))?;
     }
     let own = options.key.as_ref().and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
     let sender = arguments.from.clone().or(own).unwrap_or_else(|| arguments.name.clone());

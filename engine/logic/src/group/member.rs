@@ -240,6 +240,15 @@ impl GroupMember {
                     duties.proposer.propose(None, RecordBody::Capacity(capacity));
                 }
             }
+            PeerMessage::ReceiverQuery { inbox } => {
+                cx.send(
+                    from,
+                    PeerMessage::ReceiverReport { inbox, connection: self.queries.live_receiver_of(state, inbox) },
+                );
+            }
+            PeerMessage::ReceiverReport { inbox, connection } => {
+                duties.proposer.on_receiver_report(inbox, from.node, connection, cx.now);
+            }
             PeerMessage::Listening { inbox } => self.queries.listeners.on_listening(inbox, from.node, cx.now.mono),
             PeerMessage::CopiesQuery { applied, asked_us } => {
                 self.copy_sampler.on_query(CopiesQuery { from, applied, asked_us })
@@ -328,6 +337,9 @@ impl GroupMember {
 
     /// Continues the answers that wait for descriptions.
     fn resume_descriptions(&mut self, cx: &mut Context<'_>) {
+        for record in self.duties.proposer.missing_descriptions.drain(..) {
+            self.snapshots.request_description(cx, &self.state, record);
+        }
         self.queries.resume_description_waits(cx, &self.state, |cx, record| {
             self.snapshots.request_description(cx, &self.state, record)
         });

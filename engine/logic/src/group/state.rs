@@ -14,6 +14,7 @@
 //! | `images` | the images that are needed, their holders and descriptions |
 //! | `inboxes` | names, rules, and which image waits where |
 //! | `pools` | leases and attempts |
+//! | `key_queues` | the keys of ordered pools, and their owners |
 //! | `history` | which received images are retained |
 //! | `routing` | routes and links |
 //! | `audit_trail` | who did what |
@@ -32,6 +33,7 @@ mod cluster;
 mod history;
 mod images;
 mod inboxes;
+mod key_queues;
 mod keys;
 mod mutants;
 mod persist;
@@ -59,6 +61,7 @@ pub use self::history::RetainedImages;
 pub use self::images::ImageTable;
 pub(crate) use self::images::{DescriptionPage, Descriptions, PackedDescriptions};
 pub use self::inboxes::InboxTable;
+pub use self::key_queues::{KeyIndex, KeyQueues, WaitingKey};
 pub use self::keys::KeyTable;
 use self::persist::frozen::FrozenState;
 pub(crate) use self::persist::frozen::{FrozenTables, PageId, decode_descriptions};
@@ -70,6 +73,8 @@ use self::sessions::Deduplication;
 pub use self::sessions::{SessionTable, content_checksum, earlier_content_checksum, with_input};
 use self::shared::ApplyContext;
 pub use self::shared::{ApplyOutcome, ApplyRule, Freed};
+use self::transactions::key_order;
+pub use self::transactions::key_order::{can_lease_key, is_key_stored_at};
 pub use self::transactions::{AcceptanceStatus, CopyNeed, returned_image_id};
 pub(crate) use self::views::FetchedDescriptions;
 pub use self::views::{ImageScan, KnownImage, Recipients, StateReader};
@@ -89,6 +94,7 @@ pub struct State {
     images: ImageTable,
     inboxes: InboxTable,
     leases: LeaseTable,
+    key_queues: KeyQueues,
     history: RetainedImages,
     routes: RouteTable,
     links: LinkTable,
@@ -116,6 +122,7 @@ impl State {
             record,
         );
         let outcome = self.dispatch(index, record);
+        key_order::settle_keys(self, &record.body);
         if let Some(step) = step.and_then(|step| step.with_outcome(&outcome)) {
             let cluster = Author::new(CLUSTER_NAME, "");
             self.audit_trail.add(index, self.wall_time, record.by.as_deref().unwrap_or(&cluster), step);
@@ -305,6 +312,11 @@ impl State {
     /// The leases of all pools.
     pub fn leases(&self) -> &LeaseTable {
         &self.leases
+    }
+
+    /// The keys of ordered pools.
+    pub fn key_queues(&self) -> &KeyQueues {
+        &self.key_queues
     }
 
     /// The retained images.

@@ -81,6 +81,7 @@ impl StateFixture {
             input: None,
             routed: None,
             output: None,
+            worker: 0,
         }));
         match outcome {
             ApplyOutcome::Ready(ready) => ready.len(),

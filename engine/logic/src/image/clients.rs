@@ -458,6 +458,12 @@ impl ClientStage {
                 }
                 cx.reply(conn, ClientReply::Activity { request, page });
             }
+            RequestOutcome::Other(LeaderReply::Standbys(mut standbys)) => {
+                if let Some(grant) = self.grant(conn) {
+                    standbys.waiting.retain(|standby| grant.may_read(&standby.name));
+                }
+                cx.reply(conn, ClientReply::Standbys { request, standbys });
+            }
             RequestOutcome::Committed(index) => cx.reply(conn, ClientReply::Done { request, index }),
             RequestOutcome::Other(LeaderReply::Dropped(mut dropped)) => {
                 if let Some(grant) = self.grant(conn) {

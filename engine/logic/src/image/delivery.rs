@@ -35,7 +35,7 @@ use crate::io::events::{Body, ConnId, CoreNote, Effect, InboxEntry, PeekedChunk}
 use crate::io::limits::{
     ACK_BATCH_IMAGES, ACK_INTERVAL, ACK_RETRY, DELIVERING_BYTES_MAX, DELIVERING_SHARE_MIN, DELIVERY_WINDOW,
     FETCH_RETRY, FETCH_TIMEOUT, FETCHES_AHEAD_MAX, FETCHES_MAX, HOME_CHECKS_MAX, PEEKS_MAX, PEEKS_PER_CLIENT_MAX,
-    READ_AHEAD_BYTES, READ_AHEAD_CHUNKS, RELAY_WINDOW,
+    READ_AHEAD_BYTES, READ_AHEAD_CHUNKS, RECEIVER_SILENCE, RELAY_WINDOW,
 };
 use crate::io::mutant::Mutant;
 use crate::io::queues::{ReceiverSample, SAMPLED_RECEIVERS_MAX};
@@ -98,6 +98,10 @@ struct ReceiverSession {
     sent_end: u64,
     /// Set while the session backs off because no holder could supply the next chunk.
     paused_until: Option<Timestamp>,
+    /// The last message from the receiver.
+    heard_at: Timestamp,
+    /// Core 0 was told that the receiver has fallen silent.
+    is_silent: bool,
 }
 
 /// An image that a receiver has in part, and the first byte that it lacks.
@@ -171,8 +175,26 @@ impl DeliveryStage {
             cx.disconnect(older, Refusal::Superseded, SUPERSEDED_TEXT);
         }
         cx.notify(CoreId(0), CoreNote::InboxSubscribe { name: name.clone(), conn });
-        self.sessions
-            .insert(conn, ReceiverSession { name, credit, first_credit: credit, resume, ..ReceiverSession::default() });
+        self.sessions.insert(
+            conn,
+            ReceiverSession {
+                name,
+                credit,
+                first_credit: credit,
+                resume,
+                heard_at: cx.now.mono,
+                ..ReceiverSession::default()
+            },
+        );
+    }
+
+    /// Any message has come from a client, which may be a receiver.
+    pub fn on_message(&mut self, cx: &mut Context<'_>, conn: ConnId) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        session.heard_at = cx.now.mono;
+        if std::mem::take(&mut session.is_silent) {
+            cx.notify(CoreId(0), CoreNote::InboxSilence { conn, is_silent: false });
+        }
     }
 
     /// Handles core 0's answer to a subscription: opens the inbox, or disconnects the receiver.
@@ -529,12 +551,16 @@ impl DeliveryStage {
         for request in self.pending.expired_fetches(is_late) {
             self.on_fetch_failed(cx, request);
         }
-        let paused: Vec<ConnId> = self
-            .sessions
-            .iter()
-            .filter(|(_, session)| session.paused_until.is_some_and(|until| now >= until))
-            .map(|(&conn, _)| conn)
-            .collect();
+        let mut paused = Vec::new();
+        for (&conn, session) in &mut self.sessions {
+            if session.paused_until.is_some_and(|until| now >= until) {
+                paused.push(conn);
+            }
+            if !session.is_silent && now >= session.heard_at + RECEIVER_SILENCE {
+                session.is_silent = true;
+                cx.notify(CoreId(0), CoreNote::InboxSilence { conn, is_silent: true });
+            }
+        }
         for conn in paused {
             self.sessions.get_mut(&conn).expect("listed above").paused_until = None;
             self.push(cx, holder, conn);

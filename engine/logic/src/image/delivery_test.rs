@@ -547,6 +547,7 @@ fn image_is_looked_at_without_opening_its_inbox() {
 fn piece(seq: u64) -> PeekedChunk {
     let entry = entry(seq);
     let image = WaitingImage {
+        turn: None,
         seq: entry.seq,
         image: entry.image,
         fingerprint: entry.fingerprint,

@@ -5,7 +5,8 @@
 //! |---|---|---|
 //! | an inbox | its home, to which the sender has moved | the next nodes on the inbox's ring |
 //! | a pool | the node at which it arrives | by the image's id |
-//! | either, if that node is filling or behind | by the image's id | the same |
+//! | an ordered pool | the same | by the image's sender, so that a key's worker can read all its images locally |
+//! | any, if that node is filling or behind | by the image's id | the same |
 //! | an inbox, if one of those next nodes is behind, and two others are not | its home | by the image's id |
 
 use std::borrow::Cow;
@@ -91,7 +92,7 @@ impl ImagePlacement {
         let reads_here = |receiver: &&String| {
             let home = cx.view.ring.home(&links::inbox_for(receiver, &begin.sender)).map(|home| home.node);
             let has_other_copy = holders.iter().any(|holder| holder.node != node && Some(holder.node) == home);
-            !has_other_copy || cx.view.pools.contains(receiver.as_str())
+            !has_other_copy || cx.view.pools.contains_key(receiver.as_str())
         };
         self.receivers(begin).iter().filter(reads_here).count().try_into().unwrap_or(u8::MAX)
     }
@@ -108,7 +109,7 @@ impl HolderSelector<'_, '_> {
             if self.nodes.len() >= copies {
                 break;
             }
-            let stays = self.placement.may_stay && cx.view.pools.contains(receiver.as_str());
+            let stays = self.placement.may_stay && cx.view.pools.contains_key(receiver.as_str());
             let own = ring.member(cx.me.node).filter(|own| stays && self.suits_first_copy(own));
             let home = || ring.home(&self.ring_key(receiver)).filter(|home| self.is_preferred(home));
             let Some(home) = own.or_else(home) else { continue };
@@ -131,7 +132,8 @@ impl HolderSelector<'_, '_> {
         let view = self.cx.view;
         let member = view.ring.member(first_ingest).filter(|_| !self.nodes.contains(&first_ingest))?;
         let others = Vec::from_iter(self.nodes.iter().copied().filter(|node| *node != empty));
-        let is_for_pool = self.placement.receivers(self.begin).iter().any(|name| view.pools.contains(name.as_str()));
+        let is_for_pool =
+            self.placement.receivers(self.begin).iter().any(|name| view.pools.contains_key(name.as_str()));
         if is_for_pool && self.suits_first_copy(member) && view.ring.is_in_other_zone(member, &others) {
             Some(self.core_on(member))
         } else {
@@ -180,10 +182,10 @@ impl HolderSelector<'_, '_> {
 
     /// The name by which the ring places the image for a receiver. A pool has no home, so its images use all nodes.
     fn ring_key<'r>(&self, receiver: &'r str) -> Cow<'r, str> {
-        if self.placement.is_spread || self.cx.view.pools.contains(receiver) {
-            self.begin.image.to_string().into()
-        } else {
-            links::inbox_for(receiver, &self.begin.sender)
+        match self.cx.view.pools.get(receiver) {
+            Some(true) if !self.placement.is_spread => format!("{receiver}/{}", self.begin.sender).into(),
+            None if !self.placement.is_spread => links::inbox_for(receiver, &self.begin.sender),
+            Some(_) | None => self.begin.image.to_string().into(),
         }
     }
 

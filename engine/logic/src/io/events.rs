@@ -948,6 +948,13 @@ pub enum CoreNote {
         /// The inbox and the last place that the receiver acknowledged, or the refusal.
         result: Result<(InboxId, InboxSeq), Refusal>,
     },
+    /// To core 0: the receiver on this connection has fallen silent, or speaks again.
+    InboxSilence {
+        /// Its connection.
+        conn: ConnId,
+        /// Nothing has come from it for `RECEIVER_SILENCE`.
+        is_silent: bool,
+    },
     /// To core 0: what is the last place in the inbox of this connection, by everything that is committed now?
     InboxEndQuery {
         /// Who asks.

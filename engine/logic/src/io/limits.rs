@@ -449,6 +449,8 @@ pub const TIMED_JOBS_MAX: usize = 65_536;
 pub const EXPIRY_SCAN_INBOXES_MAX: usize = 256;
 /// For so long the leader believes that a receiver is connected.
 pub const RECEIVER_PRESENCE_TTL: Duration = REPORT_INTERVAL.saturating_mul(4);
+/// After this long without a message from a receiver, one that stands by may replace it.
+pub const RECEIVER_SILENCE: Duration = Duration::from_secs(10);
 /// For so long a full inbox that drops spares the image that its receiver is getting.
 pub const EVICTION_GRACE: Duration = Duration::from_secs(10);
 /// While a deadline is pending, the log gets a record this often.

@@ -380,6 +380,24 @@ mutants! {
     SkipBundledChecksum = "skip-bundled-checksum",
     /// A bundle that dissolves forgets its last image, so its sender hears nothing until it asks again (P15).
     DissolveLosesImage = "dissolve-loses-image",
+    /// An image of an ordered pool is finished before an earlier one of its key.
+    FinishOutOfTurn = "finish-out-of-turn",
+    /// A worker that has lost a key finishes an image of the key's new worker.
+    FormerOwnerFinishes = "former-owner-finishes",
+    /// Two workers have images of one key.
+    KeyAtTwoWorkers = "key-at-two-workers",
+    /// The images behind one that was given back stay leased.
+    RunSurvivesFailure = "run-survives-failure",
+    /// A key goes on while its first image waits for a retry.
+    RetryOvertaken = "retry-overtaken",
+    /// A key goes on after a failed image, against the pool's rule.
+    StoppedKeyGoesOn = "stopped-key-goes-on",
+    /// The new worker of a key is told that it continues.
+    MoveUnannounced = "move-unannounced",
+    /// A key goes to whichever worker asks.
+    KeysWander = "keys-wander",
+    /// A receiver that stands by takes over from one that is alive.
+    StandbyOvertakes = "standby-overtakes",
 }
 
 /// Whether this build can plant mutants and shrink limits.

@@ -63,6 +63,7 @@ fn ready(sequence: u64, receivers: &[InboxId]) -> RecordBody {
         input: None,
         routed: None,
         output: None,
+        worker: 0,
     })
 }
 

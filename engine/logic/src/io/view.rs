@@ -68,8 +68,8 @@ pub struct View {
     pub restrictions: Arc<RestrictionMap>,
     /// What the members have space for.
     pub capacities: Arc<Capacities>,
-    /// The names of the pools.
-    pub pools: Arc<BTreeSet<Arc<str>>>,
+    /// The names of the pools, each with whether it is ordered by a key.
+    pub pools: Arc<BTreeMap<Arc<str>, bool>>,
     /// The names of the receivers that take only sealed images.
     pub sealed: Arc<BTreeSet<Arc<str>>>,
     /// Keys that the log revoked when this node started, in entries that it has not applied since. They may be
@@ -100,7 +100,7 @@ impl View {
 
     /// Whether images for this name are stored at its home. Those for a pool or a route are not.
     pub(crate) fn attracts_senders(&self, name: &str) -> bool {
-        !self.pools.contains(name) && !self.routes.contains_key(name)
+        !self.pools.contains_key(name) && !self.routes.contains_key(name)
     }
 
     /// The home information for a sender that is connected to `node`. If moving gains nothing, it names `node` as the

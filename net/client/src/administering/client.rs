@@ -11,10 +11,13 @@ use proto::elections::Election;
 use proto::grants::Grant;
 use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxRequest, InboxStatus, PlacedImage, WaitingPage};
+use proto::name::check_name;
 use proto::refusal::Refusal;
 use proto::remedies;
 use proto::search::{InboxSearch, SearchPage};
+use proto::standbys::{StandbyReceiver, Standbys};
 use proto::versions::Version;
+use proto::workers::name_error;
 
 use crate::administering::cluster_choice::other_cluster;
 use crate::administering::driver::{RequestDriver, RpcCompletion};
@@ -26,6 +29,7 @@ use crate::connecting::credentials::KeySource;
 use crate::connecting::options::Options;
 use crate::connecting::runtime::Runtime;
 use crate::error::ClientError;
+use crate::limits::{ENABLING_POLL_INTERVAL, ENABLING_TIME_MAX, STANDBY_POLL_INTERVAL};
 
 /// What has become of an accepted image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -344,7 +348,7 @@ impl AsyncClient {
         path: &str,
     ) -> Result<Option<proto::dedup::DedupRecord>, ClientError> {
         let invalid = |reason| ClientError::NameInvalid { name: sender.to_owned(), reason };
-        proto::name::check_name(sender).map_err(invalid)?;
+        check_name(sender).map_err(invalid)?;
         // No image has a longer path, or an empty one.
         let path = if path.len() > proto::limits::PATH_BYTES_MAX { "" } else { path };
         let rpc = Rpc::DedupRecord(sender.to_owned(), name.to_owned(), path.to_owned());
@@ -399,6 +403,81 @@ impl AsyncClient {
             if settled.missing == 0 || left.is_zero() {
                 return Ok(settled);
             }
+        }
+    }
+
+    /// Stands by until the inbox of `name` has had no receiver for five seconds, and no other has waited longer. Open
+    /// the inbox then. False after `timeout`: call it again at once to keep the place in line.
+    ///
+    /// `receiver` tells it from others, as `HOST:PID` would, in 1 to 64 bytes. A receiver counts as gone when it has not
+    /// called its `Inbox` for ten seconds.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use heliograph::{Client, Inbox, Options};
+    /// let options = Options::new(["127.0.0.1:7400"]);
+    /// Client::new(options.clone())?.stand_by("gallery", "spare-1", Duration::MAX)?;
+    /// let inbox = Inbox::open(options, "gallery")?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub async fn stand_by(&mut self, name: &str, receiver: &str, timeout: Duration) -> Result<bool, ClientError> {
+        let started = Instant::now();
+        loop {
+            if self.ask_for_turn(name, receiver, false).await? {
+                return Ok(true);
+            }
+            let left = timeout.saturating_sub(started.elapsed());
+            self.runtime.sleep(left.min(STANDBY_POLL_INTERVAL)).await;
+            if left <= STANDBY_POLL_INTERVAL {
+                return Ok(false);
+            }
+        }
+    }
+
+    /// Asks once. See `StandbyReceiver`.
+    #[doc(hidden)]
+    pub async fn ask_for_turn(&mut self, name: &str, receiver: &str, is_active: bool) -> Result<bool, ClientError> {
+        check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
+        if let Some(text) = name_error(receiver) {
+            let text = text.replace("a worker's", "a receiver's");
+            return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
+        }
+        self.await_version(Version::STANDBYS, "receivers can stand by").await?;
+        let standby = StandbyReceiver { name: name.to_owned(), receiver: receiver.to_owned(), is_active };
+        Ok(self.ask_about_standbys(Some(standby)).await?.has_turn)
+    }
+
+    /// The receivers that stand by for inboxes which the key may read, each inbox's in the order of their turns.
+    pub async fn standbys(&mut self) -> Result<Vec<StandbyReceiver>, ClientError> {
+        // An older node would end the connection.
+        if self.status().await?.enabled < Version::STANDBYS {
+            return Ok(Vec::new());
+        }
+        Ok(self.ask_about_standbys(None).await?.waiting)
+    }
+
+    async fn ask_about_standbys(&mut self, standby: Option<StandbyReceiver>) -> Result<Standbys, ClientError> {
+        let RpcReply::Standbys(standbys) = self.ask("asking who stands by", Rpc::StandBy(standby)).await? else {
+            mismatched_reply()
+        };
+        Ok(standbys)
+    }
+
+    /// Waits while the cluster is enabling a version, and fails if older nodes keep it from that. Only then is there no
+    /// node that would misread a request which needs it.
+    pub(super) async fn await_version(&mut self, version: Version, feature: &str) -> Result<(), ClientError> {
+        let started = Instant::now();
+        loop {
+            let status = self.status().await?;
+            if status.enabled >= version {
+                return Ok(());
+            }
+            if status.version < version || !status.is_enabling || started.elapsed() >= ENABLING_TIME_MAX {
+                let problem = format!("{feature} once the cluster has enabled version {version}");
+                let text = remedies::with_upgrade_steps(&problem, &["upgrade and start every node".to_owned()]);
+                return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
+            }
+            self.runtime.sleep(ENABLING_POLL_INTERVAL).await;
         }
     }
 

@@ -8,6 +8,7 @@ use proto::name::check_name;
 use proto::pools::{InboxAction, InboxChange, InboxChanged, PLACES_MAX};
 use proto::refusal::Refusal;
 use proto::rules::Rules;
+use proto::versions::Version;
 use proto::workers::WorkerInfo;
 
 use crate::administering::client::{AsyncClient, Client, mismatched_reply};
@@ -26,8 +27,38 @@ impl AsyncClient {
         rules: Rules,
         public: &str,
     ) -> Result<InboxId, ClientError> {
+        self.configure_as(name, is_pool, "", rules, public).await
+    }
+
+    /// As `configure`, for a pool whose images are worked on in order within each key. `order_by` is `"origin"`, or the
+    /// name of a label. A known pool must be ordered that way already.
+    pub async fn configure_ordered(
+        &mut self,
+        name: &str,
+        order_by: &str,
+        rules: Rules,
+        public: &str,
+    ) -> Result<InboxId, ClientError> {
+        check_name(order_by).map_err(|reason| ClientError::NameInvalid { name: order_by.to_owned(), reason })?;
+        self.configure_as(name, true, order_by, rules, public).await
+    }
+
+    /// As `configure_ordered`, or with an empty `order_by` as `configure`.
+    #[doc(hidden)]
+    pub async fn configure_as(
+        &mut self,
+        name: &str,
+        is_pool: bool,
+        order_by: &str,
+        rules: Rules,
+        public: &str,
+    ) -> Result<InboxId, ClientError> {
         check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
-        let body = InboxAction::Configure { is_pool, rules, seal: public.to_owned() };
+        // An older node would drop these fields, and register a pool without any order.
+        if !order_by.is_empty() || rules.is_stopping_keys() {
+            self.await_version(Version::ORDERED_POOLS, "pools can be ordered by a key").await?;
+        }
+        let body = InboxAction::Configure { is_pool, rules, seal: public.to_owned(), order_by: order_by.to_owned() };
         Ok(self.change_inbox(name, InboxId(0), body).await?.inbox)
     }
 

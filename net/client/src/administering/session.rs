@@ -27,6 +27,7 @@ use proto::refusal::Refusal;
 use proto::routes::{RouteChange, RoutePage};
 use proto::rules::Rules;
 use proto::search::{InboxSearch, SearchPage};
+use proto::standbys::{StandbyReceiver, Standbys};
 use proto::time::Timestamp;
 use proto::timelines::Timelines;
 use proto::workers::WorkerInfo;
@@ -120,6 +121,8 @@ pub enum Rpc {
     Elections,
     /// See `ClientRequest::Activity`.
     Activity(String, InboxId),
+    /// See `ClientRequest::StandBy`.
+    StandBy(Option<StandbyReceiver>),
 }
 
 impl Rpc {
@@ -141,6 +144,7 @@ impl Rpc {
             | Rpc::PreviewHistory(name, ..)
             | Rpc::DedupRecord(_, name, _) => Some(name),
             Rpc::Query(query) if !query.name.is_empty() => Some(&query.name),
+            Rpc::StandBy(Some(standby)) => Some(&standby.name),
             Rpc::Activity(name, _) if !name.is_empty() => Some(name),
             _ => None,
         }
@@ -203,6 +207,8 @@ pub enum RpcReply {
     Elections(Vec<proto::elections::Election>),
     /// To `Activity`.
     Activity(ActivityPage),
+    /// To `StandBy`.
+    Standbys(Standbys),
 }
 
 /// An input of a request session.
@@ -452,6 +458,9 @@ impl RequestSession {
             }
             // These are asked for on connections of their own.
             ClientReply::Missing { .. } | ClientReply::SelfTested { .. } => {}
+            ClientReply::Standbys { request, standbys } => {
+                self.on_answer(request, RpcReply::Standbys(standbys), actions)
+            }
             ClientReply::Activity { request, page } => self.on_answer(request, RpcReply::Activity(page), actions),
             ClientReply::Audit { request, page } => self.on_answer(request, RpcReply::Audit(page), actions),
             ClientReply::Timelines { request, timelines, applied } => {
@@ -528,6 +537,7 @@ impl RequestSession {
                     | (Rpc::Preview(..) | Rpc::PreviewHistory(..), RpcReply::Previewed(_))
                     | (Rpc::Postponed(_), RpcReply::Postponed(_))
                     | (Rpc::Audit(_), RpcReply::Audit(_))
+                    | (Rpc::StandBy(_), RpcReply::Standbys(_))
                     | (Rpc::Activity(..), RpcReply::Activity(_))
             )
         };
@@ -653,6 +663,7 @@ impl RequestSession {
                 Rpc::Postponed(first) => ClientRequest::Postponed { request, first: *first },
                 Rpc::Drop(drop) => ClientRequest::Drop { request, drop: drop.clone(), proof: 0 },
                 Rpc::DropSeen(drop, proof) => ClientRequest::Drop { request, drop: drop.clone(), proof: *proof },
+                Rpc::StandBy(standby) => ClientRequest::StandBy { request, standby: standby.clone() },
                 Rpc::Activity(name, first) => ClientRequest::Activity { request, name: name.clone(), first: *first },
                 Rpc::Audit(after) => ClientRequest::Audit { request, after: *after },
                 Rpc::Timelines => ClientRequest::Timelines { request, is_whole: true },

@@ -20,6 +20,7 @@ macro_rules! replies_of {
             | ClientReply::Findings { .. } | ClientReply::Histories { .. } | ClientReply::Forwarded { .. } | ClientReply::Routes { .. } | ClientReply::Leased { .. }
             | ClientReply::Timelines { .. } | ClientReply::Audit { .. } | ClientReply::Missing { .. }
             | ClientReply::SelfTested { .. } | ClientReply::Elections { .. } | ClientReply::Activity { .. }
+            | ClientReply::Standbys { .. }
     };
     ($($group:ident),+) => {
         $(replies_of!($group))|+

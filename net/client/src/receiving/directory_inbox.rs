@@ -45,6 +45,16 @@ pub struct DirectoryInbox {
 }
 
 impl DirectoryInbox {
+    /// Fails as `open` would because of the directory, but disturbs no receiver. A standby thus learns of a mistake before
+    /// it is needed. It is no error if another receiver writes there now.
+    pub fn check(options: &Options, name: &str, directory: &Path) -> Result<(), ClientError> {
+        check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
+        match FileStore::open(directory, name, &options.seals) {
+            Err(ClientError::File { error, .. }) if error.kind() == std::io::ErrorKind::ResourceBusy => Ok(()),
+            opened => opened.map(drop),
+        }
+    }
+
     /// Opens the directory, or creates it, and then the inbox of `name`. A directory that belongs to another inbox is
     /// refused before anything is acknowledged. If the directory alone shows that, no other receiver is disturbed.
     pub fn open(mut options: Options, name: &str, directory: &Path) -> Result<DirectoryInbox, ClientError> {

@@ -26,7 +26,7 @@ use crate::connecting::address_errors::AddressErrors;
 use crate::connecting::connector::{ConnectorEvent, NodeConnector};
 use crate::limits::{
     ACK_GAP, HOME_POLL_MAX, INBOX_CREDIT_BYTES, INBOX_CREDIT_STEP_BYTES, INBOX_RECORD_PLACES, INBOX_UNSTORED_MAX,
-    REQUEST_RETRY, UNKNOWN_RECEIVER_GRACE,
+    RECEIVER_PING_INTERVAL, REQUEST_RETRY, UNKNOWN_RECEIVER_GRACE,
 };
 use crate::receiving::end_query::EndQuery;
 pub use crate::receiving::events::{InboxEvent, InboxInput};
@@ -49,6 +49,8 @@ pub struct InboxSession {
     /// The last acknowledgement sent on this connection; < next_seq.
     ack_sent_upto: InboxSeq,
     ack_sent_at: Timestamp,
+    /// When the present image began to arrive, or the last ping since.
+    pinged_at: Timestamp,
     /// Committed, as far as the home of this connection knows.
     acked_upto: InboxSeq,
     incoming: Option<IncomingImage>,
@@ -162,6 +164,7 @@ impl InboxSession {
             partial: None,
             ack_sent_upto: InboxSeq(0),
             ack_sent_at: Timestamp::ZERO,
+            pinged_at: Timestamp::ZERO,
             acked_upto: InboxSeq(0),
             incoming: None,
             next_seq: InboxSeq(0),
@@ -209,6 +212,7 @@ impl InboxSession {
         self.acknowledge(now, actions);
         self.end.on_done(self.ack_sent_upto.max(self.acked_upto));
         self.grant_credit(actions);
+        self.ping_while_receiving(now, actions);
         self.ask_end(now, actions);
         let event = self.connector.advance(now, Some(&self.name), actions);
         self.on_connector_event(now, event, actions);
@@ -581,6 +585,18 @@ impl InboxSession {
         actions.push(SessionAction::Send { connection, request: ClientRequest::Ack { inbox, upto } });
         self.ack_sent_upto = upto;
         self.ack_sent_at = now;
+    }
+
+    /// The connector pings only a quiet node, so on a thin link the home would hear nothing during a large image.
+    fn ping_while_receiving(&mut self, now: Timestamp, actions: &mut Actions) {
+        let Some(connection) = self.open_connection().filter(|_| self.incoming.is_some()) else {
+            self.pinged_at = now;
+            return;
+        };
+        if now >= self.pinged_at.max(self.ack_sent_at) + RECEIVER_PING_INTERVAL {
+            self.pinged_at = now;
+            actions.push(SessionAction::Send { connection, request: ClientRequest::Ping });
+        }
     }
 
     /// The connection on which the inbox is open.

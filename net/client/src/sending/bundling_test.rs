@@ -193,7 +193,8 @@ fn bundle_with_many_labels_fits_into_a_frame() {
                 name: "n".repeat(FILE_NAME_BYTES_MAX),
                 seals: 1,
             };
-            let place = PoolPlace { name: "p".repeat(NAME_BYTES_MAX), inbox: InboxId(3), place: InboxSeq(key) };
+            let place =
+                PoolPlace { name: "p".repeat(NAME_BYTES_MAX), inbox: InboxId(3), place: InboxSeq(key), worker: 0 };
             let input = Some(PoolInput { place: Box::new(place), is_passed: false, output: 1, proof: 1 });
             let submit = SenderInput::Submit { job, details: details.clone(), keyed: None, input };
             session.take(at_ms(1), submit, &mut actions);

@@ -20,6 +20,8 @@ pub enum Goal {
     Call(Batching),
     /// Few enough deferred jobs remain.
     Space,
+    /// No deferred job remains.
+    Drain,
     /// The worker holds nothing.
     #[default]
     Settle,
@@ -100,6 +102,17 @@ pub enum JobActivity {
     Waiting,
     /// Its outcome is being sent.
     Ending,
+}
+
+/// How the cluster will learn that a job has succeeded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Commit {
+    /// By a deferred `Done`.
+    Done,
+    /// By a deferred result.
+    Result,
+    /// At once, before the next job.
+    Direct,
 }
 
 /// How a job ends.

@@ -3,6 +3,7 @@
 use proto::client::ImageHead;
 use proto::ids::{ClusterId, InboxId, LogIndex};
 use proto::inboxes::WaitingImage;
+use proto::key_order::KeyTurn;
 use proto::lease_batches::{BatchLeases, LeasedImage};
 use proto::pools::{InboxAction, InboxChanged, WorkStatus};
 use proto::timelines::ImageProof;
@@ -28,7 +29,13 @@ pub struct Job {
     pub attempt: u32,
     /// Whether the image may have crashed its last worker, so that `Worker::run` runs it alone in the process.
     pub is_suspect: bool,
+    /// In an ordered pool: this worker has not just succeeded with the previous image of the job's key. So drop whatever
+    /// the function has kept for that key.
+    pub begins_key: bool,
     accepted_ms: u64,
+    pub(crate) turn: Option<Box<KeyTurn>>,
+    /// See `KeyProgress`.
+    pub(crate) streak: u64,
     pub(crate) lease: u64,
     /// See `outputs_in_doubt`.
     pub(crate) outputs_in_doubt: u32,
@@ -47,6 +54,11 @@ impl Job {
     /// The image's first sender, also after other pools or a replay.
     pub fn first_sender(&self) -> &str {
         self.head.details.origin().unwrap_or(&self.head.sender)
+    }
+
+    /// In an ordered pool: the image's origin, or the value of the label that orders the pool. Empty if it lacks that.
+    pub fn order_key(&self) -> Option<&str> {
+        self.turn.as_ref().map(|turn| turn.key.as_str())
     }
 
     /// When the image was accepted, in milliseconds since 1970.
@@ -130,7 +142,8 @@ pub(super) fn jobs_of(pool: PoolId, grant: LeaseGrant) -> Vec<Job> {
 fn job_of(pool: PoolId, LeasedImage { lease, image }: LeasedImage, expiry_costs_no_attempt: bool) -> Job {
     let proof = ImageProof::from_image(&image);
     let outputs_in_doubt = outputs_in_doubt(&image);
-    let WaitingImage { seq, image, fingerprint, sender, name, details, accepted_ms, is_damaged, work, .. } = image;
+    let WaitingImage { seq, image, fingerprint, sender, name, details, accepted_ms, is_damaged, work, turn, .. } =
+        image;
     let inbox = pool.inbox;
     let receivers = Vec::new();
     let index = LogIndex(0);
@@ -140,12 +153,15 @@ fn job_of(pool: PoolId, LeasedImage { lease, image }: LeasedImage, expiry_costs_
         is_suspect: work.as_ref().is_some_and(WorkStatus::is_suspect),
         outputs_in_doubt,
         attempt: work.map_or(1, |work| work.attempts),
+        begins_key: turn.is_some(),
         accepted_ms,
+        turn,
         lease,
         proof,
         expiry_costs_no_attempt,
         pool,
         read_failure: None,
+        streak: 0,
         outer: None,
     }
 }

@@ -13,4 +13,6 @@ pub enum WorkerMutant {
     OutageCommits,
     /// A suspect image does not wait for running jobs.
     SuspectInCompany,
+    /// A prefetched image runs although the one before it in its key has failed.
+    RunsOutOfTurn,
 }

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::ids::{Fingerprint, InboxSeq};
+use proto::key_order::order_key_hash;
 use proto::lease_batches::{LEASE_BATCH_BYTES_MAX, LEASE_BATCH_IMAGES_MAX};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::pools::{GiveBackKind, InboxAction};
@@ -24,6 +25,7 @@ use proto::refusal::Refusal;
 use proto::time::Timestamp;
 
 use super::job::{Ending, Job, LeaseGrant, PoolId, jobs_of, span_of};
+use super::key_order::KeyProgress;
 use super::lease_proofs::LeaseProofs;
 use super::mutant::WorkerMutant;
 use super::prefetch::{Batching, PrefetchSizer, batch_of};
@@ -34,7 +36,7 @@ use crate::limits::{
     PREFETCH_HOLD_MAX, RENEWAL_POLL_INTERVAL, WORKER_PAUSE,
 };
 use crate::working::actions::{
-    Goal, JobActivity, JobEnd, PoolRequest, PrefetchAction, RequestPurpose, Signals, WorkerAction,
+    Commit, Goal, JobActivity, JobEnd, PoolRequest, PrefetchAction, RequestPurpose, Signals, WorkerAction,
 };
 
 /// A lease is renewed early enough to find another node if this one is silent.
@@ -51,6 +53,9 @@ pub struct WorkerSession {
     status: Arc<WorkerStatus>,
     sizer: PrefetchSizer,
     proofs: LeaseProofs,
+    keys: KeyProgress,
+    /// Leases that are out of turn, or whose jobs a stop has left unconfirmed. The renewer gives them back.
+    abandoned: Vec<u64>,
     progress: GoalProgress,
     leases_drawn: u64,
     /// Kept until it gets an image, so a repeated request takes no second one.
@@ -127,9 +132,13 @@ struct Prefetched {
 struct DeferredEnd {
     lease: u64,
     place: InboxSeq,
+    /// The hash of its key, in an ordered pool.
+    key: Option<u64>,
     result_bytes: Option<u64>,
     /// For a job without a result: when it was done. `None` once the cluster knows.
     done_since: Option<Timestamp>,
+    /// A `Done` was sent for it. An older one with its place was for an earlier lease.
+    is_reported: bool,
 }
 
 impl WorkerSession {
@@ -178,6 +187,7 @@ impl WorkerSession {
             Goal::JobAhead(timeout) => self.supply(now, Batching::of(1).until_idle(timeout), signals),
             Goal::Call(batching) => self.supply(now, batching, signals),
             Goal::Space => self.confirm(DEFERRED_JOBS_MAX, signals),
+            Goal::Drain => self.confirm(0, signals),
             Goal::Settle => self.finish_alone().or_else(|| self.settle(signals)),
         };
         action.unwrap_or(WorkerAction::Return(Vec::new()))
@@ -210,6 +220,7 @@ impl WorkerSession {
         let is_too_many = self.ahead.len() > 4 * self.wanted as usize;
         let holds_too_long = self.busy_since.is_some_and(|since| is_too_many || now >= since + PREFETCH_HOLD_MAX);
         self.returning = if holds_too_long { self.take_ahead() } else { Vec::new() };
+        self.returning.append(&mut self.abandoned);
         requests.extend(self.give_back_shared(RequestPurpose::Keep, &self.returning, GiveBackKind::Untouched));
         if let Some(CurrentAttempt { lease, batch, activity, renew_at: Some(renew_at), .. }) = self.attempt
             && renew_at <= now
@@ -272,6 +283,18 @@ impl WorkerSession {
         }
     }
 
+    /// Call this before reading each job of a batch. If it is true, leave the job out: an earlier image of its key has
+    /// failed since the batch was gathered, or could not be read. The renewer gives it back.
+    pub fn skips(&mut self, job: &Job) -> bool {
+        let is_skipped = !self.keys.is_unbroken(job) && self.mutant != Some(WorkerMutant::RunsOutOfTurn);
+        if is_skipped {
+            self.abandon(job.lease);
+            self.fetched.remove(&job.head.seq);
+            self.attempt.take_if(|attempt| attempt.lease == job.lease);
+        }
+        is_skipped
+    }
+
     /// A job's bytes, if the prefetcher has fetched them.
     pub fn take_bytes(&mut self, job: &Job) -> Option<Vec<u8>> {
         self.fetched.remove(&job.head.seq)
@@ -319,6 +342,21 @@ impl WorkerSession {
         job.expiry_costs_no_attempt && job.read_failure.is_none()
     }
 
+    /// Whether `Goal::Drain` must come before this job is committed. Results and `Done`s travel apart, so one could
+    /// overtake an earlier image of its key, and would not count.
+    pub fn must_drain(&self, job: &Job, commit: Commit) -> bool {
+        let Some(key) = job.order_key().map(order_key_hash) else { return false };
+        self.deferred.iter().filter(|deferred| deferred.key == Some(key)).any(|deferred| match deferred.result_bytes {
+            Some(_) => commit != Commit::Result,
+            None => commit != Commit::Done && deferred.done_since.is_some(),
+        })
+    }
+
+    /// The job's result was not needed, so the worker may have lost its key.
+    pub fn on_superseded(&mut self, job: &Job) {
+        self.keys.forget(job);
+    }
+
     /// The job is done, or its result is under way. `WorkerAction::Confirm` follows, unless the image was leased alone.
     pub fn defer(&mut self, now: Timestamp, job: &Job, result_bytes: Option<u64>) {
         if result_bytes.is_none() {
@@ -328,7 +366,15 @@ impl WorkerSession {
             self.attempt = None;
             let is_done = result_bytes.is_none() || self.mutant == Some(WorkerMutant::DoneBeforeResult);
             let done_since = if is_done { Some(now) } else { None };
-            self.deferred.push_back(DeferredEnd { lease: job.lease, place: job.head.seq, result_bytes, done_since });
+            let key = job.order_key().map(order_key_hash);
+            self.deferred.push_back(DeferredEnd {
+                lease: job.lease,
+                place: job.head.seq,
+                key,
+                result_bytes,
+                done_since,
+                is_reported: false,
+            });
         } else {
             assert_eq!(result_bytes, None, "the next lease would finish the image before its result is accepted");
             self.done_alone = Some(job.head.seq);
@@ -341,6 +387,7 @@ impl WorkerSession {
         let must_wait =
             matches!(error, Some(SendError::Unconfirmed { .. } | SendError::Refused { refusal: Refusal::NoSpace, .. }));
         if deferred.done_since.is_some() || is_stopped && (must_wait || error.is_some() && self.progress.is_stuck) {
+            self.abandon(deferred.lease);
             return Some(Ending::Superseded);
         }
         if error.is_some() {
@@ -364,6 +411,8 @@ impl WorkerSession {
         self.on_activity(now, JobActivity::Ending);
         if let JobEnd::Done | JobEnd::Sent = end {
             self.status.on_finished();
+        } else {
+            self.keys.forget(job);
         }
         let action = match end {
             JobEnd::Sent | JobEnd::Gone => {
@@ -390,6 +439,9 @@ impl WorkerSession {
 
     /// A call with several jobs has failed as a whole. None is charged, and each is next leased alone.
     pub fn on_call_failed(&mut self, jobs: &[Job]) -> Vec<PoolRequest> {
+        for job in jobs {
+            self.keys.forget(job);
+        }
         self.give_back_shared(
             RequestPurpose::JobEnd,
             &Vec::from_iter(jobs.iter().map(|job| job.lease)),
@@ -451,7 +503,13 @@ impl WorkerSession {
     fn gather(&mut self, now: Timestamp, wait: Duration) -> Option<WorkerAction> {
         let began = *self.progress.gathers_since.get_or_insert(now);
         let mut missing = self.call_size().saturating_sub(self.progress.jobs.len() as u32);
-        while let Some(Prefetched { job, bytes, .. }) = self.ahead.pop_front_if(|ahead| missing > 0 && ahead.is_ready) {
+        while let Some(Prefetched { mut job, bytes, .. }) =
+            self.ahead.pop_front_if(|ahead| missing > 0 && ahead.is_ready)
+        {
+            if !self.keys.begin(&mut job) && self.mutant != Some(WorkerMutant::RunsOutOfTurn) {
+                self.abandoned.push(job.lease);
+                continue;
+            }
             self.taken.push(job.lease);
             self.fetched.extend(bytes.map(|bytes| (job.head.seq, bytes)));
             self.progress.jobs.push(job);
@@ -483,7 +541,7 @@ impl WorkerSession {
     }
 
     /// Confirms deferred jobs that have ended, oldest first, and waits while more than `left` remain.
-    fn confirm(&self, left: usize, signals: Signals) -> Option<WorkerAction> {
+    fn confirm(&mut self, left: usize, signals: Signals) -> Option<WorkerAction> {
         let oldest = self.deferred.front()?;
         let bytes: u64 = self.deferred.iter().filter_map(|deferred| deferred.result_bytes).sum();
         let must_wait = self.deferred.len() > left || bytes > DEFERRED_BYTES_MAX;
@@ -505,11 +563,17 @@ impl WorkerSession {
             return Some(WorkerAction::Wait(RENEWAL_POLL_INTERVAL));
         }
         self.progress.jobs.clear();
-        let leases = [take(&mut self.taken), self.take_ahead(), take(&mut self.returning)].concat();
+        let leases =
+            [take(&mut self.taken), self.take_ahead(), take(&mut self.returning), take(&mut self.abandoned)].concat();
         if leases.is_empty() {
             return None;
         }
         Some(WorkerAction::Ask(self.give_back_shared(RequestPurpose::Settle, &leases, GiveBackKind::Untouched)))
+    }
+
+    fn abandon(&mut self, lease: u64) {
+        self.taken.retain(|taken| *taken != lease);
+        self.abandoned.push(lease);
     }
 
     fn finish_alone(&mut self) -> Option<WorkerAction> {
@@ -517,14 +581,20 @@ impl WorkerSession {
         Some(WorkerAction::Ask(vec![self.request(RequestPurpose::JobEnd, InboxAction::Done { places }, 0)]))
     }
 
-    fn commit(&self, purpose: RequestPurpose) -> PoolRequest {
-        let done = self.deferred.iter().filter(|deferred| deferred.done_since.is_some());
-        self.request(purpose, InboxAction::Done { places: done.map(|deferred| deferred.place).collect() }, 0)
+    fn commit(&mut self, purpose: RequestPurpose) -> PoolRequest {
+        let mut places = Vec::new();
+        for deferred in self.deferred.iter_mut().filter(|deferred| deferred.done_since.is_some()) {
+            deferred.is_reported = true;
+            places.push(deferred.place);
+        }
+        self.request(purpose, InboxAction::Done { places }, 0)
     }
 
     fn on_committed(&mut self, request: &PoolRequest) {
         let InboxAction::Done { places } = &request.action else { return };
-        for deferred in self.deferred.iter_mut().filter(|deferred| places.contains(&deferred.place)) {
+        for deferred in
+            self.deferred.iter_mut().filter(|deferred| deferred.is_reported && places.contains(&deferred.place))
+        {
             deferred.done_since = None;
         }
     }
@@ -560,6 +630,9 @@ impl WorkerSession {
             self.hold(now, first, 0);
             self.on_activity(now, JobActivity::Waiting);
             jobs[0].expiry_costs_no_attempt = false;
+        }
+        for job in &mut jobs {
+            self.keys.begin(job); // The worker holds nothing else, so none is out of turn.
         }
         self.progress.jobs = jobs;
         self.progress.has_lease = true;
@@ -681,6 +754,7 @@ impl WorkerSession {
     fn request(&self, purpose: RequestPurpose, action: InboxAction, batch: u32) -> PoolRequest {
         let mut worker = Box::new(self.status.facts());
         worker.batch = batch;
+        worker.session = self.id;
         worker.is_waiting =
             matches!(purpose, RequestPurpose::LeaseAhead | RequestPurpose::Commit | RequestPurpose::Keep);
         worker.proofs = self.proofs.for_action(&action);

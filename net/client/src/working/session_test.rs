@@ -17,6 +17,7 @@ struct Trace {
 
 fn taken(leases: impl IntoIterator<Item = u64>, lease_ms: u64) -> LeaseGrant {
     let image = |lease| WaitingImage {
+        turn: None,
         seq: InboxSeq(lease),
         image: Default::default(),
         fingerprint: Fingerprint { length: 1, checksum: 0 },

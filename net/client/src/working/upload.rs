@@ -58,7 +58,8 @@ impl OutcomeUpload {
         let outer = if settings.reveals_details { None } else { job.outer.as_deref() };
         let whole = Inheritance::from_head(&job.head);
         let views = LineageViews { plain: outer.map(|outer| Inheritance::from_head(outer).hidden(&whole)), whole };
-        let place = PoolPlace { name: settings.pool.clone(), inbox: job.head.inbox, place: job.head.seq };
+        let worker = job.turn.as_ref().map_or(0, |turn| turn.worker);
+        let place = PoolPlace { name: settings.pool.clone(), inbox: job.head.inbox, place: job.head.seq, worker };
         let mut outputs = BTreeMap::new();
         for (number, output) in (1..).zip(&outcome.outputs) {
             let what = format!("output {number}");

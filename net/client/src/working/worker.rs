@@ -216,13 +216,14 @@ impl AsyncWorker {
         self.session.step(|session, now| session.overtime(now))
     }
 
-    /// Whether only failed images are left.
+    /// Whether only failed images are left, and those of the keys that they have stopped.
     pub async fn is_drained(&mut self) -> Result<bool, ClientError> {
         let now = self.client.inbox(&self.pool.name).await?;
+        let is_drained = now.is_drained();
         if now.inbox == self.pool.inbox {
             self.pool.rules = now.rules;
         }
-        Ok(now.images == now.pool.map_or(0, |pool| pool.failed))
+        Ok(is_drained)
     }
 
     /// Leases the next image; `None` if there was none within `timeout`. After an error it may be called again.
@@ -358,7 +359,8 @@ impl AsyncWorker {
 }
 
 /// `HOST:PID`, with a number for each further worker of the process.
-fn default_name() -> String {
+#[doc(hidden)]
+pub fn default_name() -> String {
     static COUNT: AtomicU64 = AtomicU64::new(1);
     let end = match COUNT.fetch_add(1, Ordering::Relaxed) {
         1 => format!(":{}", std::process::id()),

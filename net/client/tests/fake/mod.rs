@@ -431,6 +431,7 @@ impl FakeConnection {
             | ClientRequest::Elections { .. }
             | ClientRequest::Audit { .. }
             | ClientRequest::Activity { .. }
+            | ClientRequest::StandBy { .. }
             | ClientRequest::Missing { .. }
             | ClientRequest::TakeBack { .. }
             | ClientRequest::SelfTest { .. }

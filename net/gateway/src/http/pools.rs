@@ -91,6 +91,7 @@ impl PoolHandle {
     fn with_proof(self, proofs: &ProofParams) -> Result<PoolHandle, Problem> {
         let mut worker = WorkerInfo::default();
         worker.proofs = proofs.image_proofs()?;
+        worker.session = proofs.worker()?;
         Ok(if worker.proofs.is_empty() { self } else { self.for_worker(worker) })
     }
 
@@ -143,8 +144,12 @@ struct LeasePath {
 }
 
 fn parse_lease(lease: &str) -> Result<u64, Problem> {
-    let number = u64::from_str_radix(lease, 16).ok().filter(|number| *number > 0 && lease.len() == 16);
-    number.ok_or_else(|| Problem::bad(format!("{} is no lease: draw 16 hex digits at random", quoted(lease))))
+    parse_id("lease", lease)
+}
+
+fn parse_id(what: &str, digits: &str) -> Result<u64, Problem> {
+    let number = u64::from_str_radix(digits, 16).ok().filter(|number| *number > 0 && digits.len() == 16);
+    number.ok_or_else(|| Problem::bad(format!("{} is no {what}: draw 16 hex digits at random", quoted(digits))))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -180,6 +185,10 @@ struct LeaseParams {
     /// With `batch`: the worker has other images. It gets none, at once, if the next one must be leased alone.
     #[serde(default)]
     ahead: bool,
+    /// 16 hex digits, which the worker draws at its start. An ordered pool tells it from its namesakes by them, and may put
+    /// several images of one key into its batches: heed their `turn`.
+    #[param(pattern = "^[0-9a-f]{16}$", nullable = false)]
+    session: Option<String>,
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -302,6 +311,7 @@ async fn lease(
     let mut worker = worker_params.facts()?;
     worker.is_waiting = params.ahead;
     worker.avoids_suspects = params.avoid_suspects;
+    worker.session = params.session.as_deref().map_or(Ok(0), |session| parse_id("session", session))?;
     let pool = PoolHandle::find(caller, path.name, &expected).await?.for_worker(worker);
     let ask = |wait_ms| pool.lease(lease, InboxSeq(params.place), wait_ms);
     let (mut changed, was_failed) = ask(0).await?;
@@ -325,10 +335,10 @@ async fn lease(
     let view = InboxView { caller, name, expected: ExpectedInbox { inbox: Some(inbox.clone()) } };
     let time =
         LeaseTime { lease_ms: changed.lease_ms, is_over: changed.is_over, attempt_ms: None, notes: notes.texts() };
-    let image = changed.images.first().map(|leased| view.describe(&leased.image));
+    let image = changed.images.first().map(|leased| view.describe_leased(&leased.image));
     let shown = |leased: &LeasedImage| BatchImage {
         lease: format!("{:016x}", leased.lease),
-        image: view.describe(&leased.image),
+        image: view.describe_leased(&leased.image),
     };
     let batch = if changed.expiry_costs_no_attempt { changed.images.iter().map(shown).collect() } else { Vec::new() };
     Ok(Json(Lease { image, was_failed, batch, name: view.name, inbox, time }))

@@ -158,7 +158,12 @@ impl BundleInputs {
         let name = described.description.name().to_owned();
         let sending = Envelope { from: self.address.from.clone(), to: self.address.to.clone(), described };
         let mut submission = Submission::open(self.view.caller.clone(), sending, None).await?.for_input(image);
-        let input = PoolPlace { name: self.view.name.clone(), inbox: self.pool.inbox, place: image.seq };
+        let input = PoolPlace {
+            name: self.view.name.clone(),
+            inbox: self.pool.inbox,
+            place: image.seq,
+            worker: self.address.seen.worker()?,
+        };
         let pending = match result {
             Some(result) => {
                 submission.hide_details(&result, notes).await?;

@@ -236,7 +236,11 @@ impl ResultInput {
         if address.seen.contradicts(&image)? {
             return Err(gone(InboxSeq(place)));
         }
-        Ok(ResultInput { view, place: PoolPlace { name, inbox, place: InboxSeq(place) }, image })
+        Ok(ResultInput {
+            view,
+            place: PoolPlace { name, inbox, place: InboxSeq(place), worker: address.seen.worker()? },
+            image,
+        })
     }
 
     /// Outputs up to this number must be sent one at a time. That is all of them if a node of 0.6.0 has answered.

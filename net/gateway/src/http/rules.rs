@@ -50,6 +50,18 @@ struct Rules {
     /// How long one attempt may take: at least a second, by default an hour.
     #[param(nullable = false)]
     attempt_time_ms: Option<u64>,
+    /// Whether an image that fails for good stops its key, in an ordered pool. By default it is set aside.
+    #[param(nullable = false)]
+    stops_key: Option<bool>,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct OrderParams {
+    /// `origin`, or the name of a label. The images that agree in it are worked on in order, by one worker at a time. It
+    /// cannot be added or changed later.
+    #[param(nullable = false, pattern = "^[A-Za-z0-9._-]{1,128}$")]
+    order_by: Option<String>,
 }
 
 impl Rules {
@@ -90,6 +102,27 @@ struct Stages {
     leased: u64,
     waiting: u64,
     failed: u64,
+    /// Only in a pool that is ordered by a key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    order: Option<Order>,
+}
+
+/// How a pool is ordered, and which of its keys make no progress.
+#[derive(Serialize, ToSchema)]
+struct Order {
+    /// `origin`, or the name of a label.
+    by: String,
+    /// Keys that have images, or had some lately.
+    keys: u64,
+    /// Keys whose first image waits for another attempt.
+    retrying_keys: u64,
+    /// Keys that a failed image has stopped.
+    stopped_keys: u64,
+    /// The images that wait behind those.
+    stopped_images: u64,
+    /// The places of the first 8 images that have stopped a key.
+    stopped_at: Vec<u64>,
 }
 
 impl InboxSummary {
@@ -104,6 +137,7 @@ impl InboxSummary {
             attempt_ms,
             attempts,
             delay_ms,
+            stops_key,
         } = *inbox.rules;
         let keep_for_ms = keep_ms;
         let retry_after_ms = delay_ms;
@@ -118,6 +152,7 @@ impl InboxSummary {
                 retry_after_ms,
                 lease_ms,
                 attempt_time_ms,
+                stops_key,
             },
             oldest_ms: if inbox.images > 0 { Some(inbox.oldest_ms) } else { None },
             expired: inbox.expired,
@@ -130,6 +165,14 @@ impl InboxSummary {
                 leased: pool.leased,
                 waiting: pool.waiting,
                 failed: pool.failed,
+                order: inbox.order.as_ref().map(|order| Order {
+                    by: order.by.clone(),
+                    keys: order.keys,
+                    retrying_keys: order.retrying_keys,
+                    stopped_keys: order.stopped_keys,
+                    stopped_images: order.stopped_images,
+                    stopped_at: order.stopped_at.iter().map(|place| place.0).collect(),
+                }),
             }),
         }
     }
@@ -148,19 +191,23 @@ struct Configured {
 /// Register a pool, or change its rules
 #[utoipa::path(
     put, path = "/v1/pools/{name}", tag = "pools",
-    params(("name" = Name, Path, description = "The pool."), Rules),
+    params(("name" = Name, Path, description = "The pool."), Rules, OrderParams),
     responses((status = 200, description = "It is a pool, with these rules.", body = Configured)),
 )]
 async fn register_pool(
     gateway: GatewayState,
     Path(name): Path<String>,
     Query(rules): Query<Rules>,
+    Query(order): Query<OrderParams>,
     notes: Notes,
     headers: HeaderMap,
     ignored: IgnoredInput,
 ) -> Result<Json<Configured>, Problem> {
     rules.check(ignored)?;
-    configure(gateway, name, true, rules, &notes, &headers).await
+    if order.order_by.as_deref() == Some("") {
+        return Err(Problem::bad("order_by is `origin`, or the name of a label"));
+    }
+    configure(gateway, name, Some(order), rules, &notes, &headers).await
 }
 
 /// Change the rules of an inbox; an unknown name gets an ordered one
@@ -178,26 +225,46 @@ async fn change_rules(
     ignored: IgnoredInput,
 ) -> Result<Json<Configured>, Problem> {
     rules.check(ignored)?;
-    configure(gateway, name, false, rules, &notes, &headers).await
+    configure(gateway, name, None, rules, &notes, &headers).await
 }
 
+/// Only a pool has `order`.
 async fn configure(
     State(gateway): GatewayState,
     name: String,
-    is_pool: bool,
+    order: Option<OrderParams>,
     rules: Rules,
     notes: &Notes,
     headers: &HeaderMap,
 ) -> Result<Json<Configured>, Problem> {
-    let Rules { max_images, max_bytes, drops_oldest, keep_for_ms, attempts, retry_after_ms, lease_ms, attempt_time_ms } =
-        rules;
+    let Rules {
+        max_images,
+        max_bytes,
+        drops_oldest,
+        keep_for_ms,
+        attempts,
+        retry_after_ms,
+        lease_ms,
+        attempt_time_ms,
+        stops_key,
+    } = rules;
     let keep_ms = keep_for_ms;
     let delay_ms = retry_after_ms;
     let attempt_ms = attempt_time_ms;
-    let rules =
-        heliograph::Rules { max_images, max_bytes, keep_ms, drops_oldest, lease_ms, attempt_ms, attempts, delay_ms };
+    let rules = heliograph::Rules {
+        max_images,
+        max_bytes,
+        keep_ms,
+        drops_oldest,
+        lease_ms,
+        attempt_ms,
+        attempts,
+        delay_ms,
+        stops_key,
+    };
     let mut client = gateway.authenticate(headers)?.client()?;
-    client.configure(&name, is_pool, rules, "").await?;
+    let order_by = order.as_ref().and_then(|order| order.order_by.as_deref()).unwrap_or_default();
+    client.configure_as(&name, order.is_some(), order_by, rules, "").await?;
     let inbox = client.inbox(&name).await?;
     Ok(Json(Configured { summary: InboxSummary::from_status(&inbox), name: inbox.name, notes: notes.texts() }))
 }

@@ -148,6 +148,9 @@ impl<'a> DeleteOperation<'a> {
         if inbox.pool.is_none() {
             return Err(S3Error::not_offered("deleting single images of an ordered inbox, which is no pool,"));
         }
+        if inbox.order.is_some() {
+            return Err(S3Error::out_of_turn());
+        }
         Ok(DeleteOperation { request, key_index, view, inbox: inbox.inbox })
     }
 

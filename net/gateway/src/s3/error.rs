@@ -52,6 +52,11 @@ impl S3Error {
         S3Error::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message)
     }
 
+    pub fn out_of_turn() -> S3Error {
+        let text = "this pool is ordered by a key, which S3 cannot heed: receive from it with a worker";
+        S3Error::new(StatusCode::NOT_IMPLEMENTED, "NotImplemented", text.to_owned())
+    }
+
     pub fn not_offered(what: &str) -> S3Error {
         let text = format!(
             "{what} is not offered: Heliograph delivers images, and is no object store. See \

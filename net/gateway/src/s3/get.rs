@@ -41,6 +41,9 @@ pub async fn get(request: S3Request) -> Result<Response, S3Error> {
     request.check_parameters(&[&HEADER_OVERRIDES[..], &[PART]].concat())?;
     let key_index = request.key_index();
     let mut view = request.open_inbox(&key_index).await?;
+    if key_index.images().inbox.order.is_some() {
+        return Err(S3Error::out_of_turn());
+    }
     let (image, chunk) = loop {
         let known = key_index
             .images()

@@ -18,7 +18,7 @@ use crate::shared::description::DetailsJson;
 use crate::shared::gateway::Gateway;
 use crate::shared::limits::{LIST_PAGES_MAX, LIST_TEXT_BYTES_MAX};
 use crate::shared::problem::{Problem, quoted};
-use crate::shared::proof::{AckCoverage, ProofParams, check_reached, proof_text, restored};
+use crate::shared::proof::{AckCoverage, ProofParams, check_reached, proof_text, restored, worker_text};
 
 /// The inbox that a request means, if it says so. A name that is registered anew, or in another cluster, has other images at the
 /// same places (promise P7).
@@ -57,6 +57,10 @@ pub struct Image {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     work: Option<Work>,
+    /// Only in a pool that is ordered by a key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    turn: Option<Turn>,
     /// Where its bytes are, from the root of the gateway: put the path prefix of a proxy in front.
     href: String,
     /// POST here, without a body, to acknowledge this image and all before it. It works only if the same answer, or those
@@ -111,6 +115,21 @@ struct Work {
     reason: String,
     /// It may have crashed its last worker, so it should run alone in its process.
     is_suspect: bool,
+}
+
+/// Where an image stands among those of its key.
+#[derive(Serialize, ToSchema)]
+struct Turn {
+    /// Its origin, or the value of the label that orders the pool; empty if it lacks that label.
+    order_key: String,
+    /// Of a leased image: the place of the one before it, if the same worker has that or has just finished it. If it is null,
+    /// the worker begins with the key anew.
+    #[schema(required = true)]
+    previous: Option<u64>,
+    /// Only with a `session`: `previous` is still leased. Begin this image only after succeeding with that one.
+    is_ahead: bool,
+    /// It has failed, and the later images of its key wait until it is retried or deleted.
+    stops_key: bool,
 }
 
 /// One page of the waiting images.
@@ -271,9 +290,22 @@ impl InboxView {
                 attempts: work.attempts,
                 reason: work.reason,
             }),
+            turn: image.turn.as_ref().map(|turn| Turn {
+                order_key: turn.key.clone(),
+                previous: if turn.previous.0 == 0 { None } else { Some(turn.previous.0) },
+                is_ahead: turn.is_ahead,
+                stops_key: turn.stops_key,
+            }),
             href: format!("/v1/inboxes/{}/{}?inbox={inbox}", self.name, image.seq),
             ack: None,
         }
+    }
+
+    /// As `describe`, for the worker that has just leased the image.
+    pub fn describe_leased(&self, image: &WaitingImage) -> Image {
+        let mut shown = self.describe(image);
+        shown.proof += &worker_text(image);
+        shown
     }
 
     /// Gives waiting images their links for acknowledging, in the order in which the client gets them.
@@ -318,6 +350,7 @@ pub fn to_waiting_image(found: &FoundImage) -> WaitingImage {
         is_damaged: found.is_damaged,
         work,
         last_output: None,
+        turn: None,
     }
 }
 

@@ -4,6 +4,7 @@
 //! ```text
 //! 5.89abcdef01234567                      the image at place 5, by its `ImageProof`
 //! 5.89abcdef01234567,3.0000000000000000   the same, from an answer that left out place 3, and showed 4 and 5
+//! 5.89abcdef01234567,0.0123456789abcdef   the same, leased from an ordered pool by the worker of that id
 //! ```
 //! The second form is also a list of two proofs, so a gateway of 0.6.0 takes it during an upgrade.
 
@@ -21,6 +22,8 @@ use crate::shared::problem::Problem;
 const LOST_PLACES_MAX: u64 = 100_000_000;
 /// Marks a place that was left out. A real digest is never 0.
 const LEFT_OUT: u64 = 0;
+/// Marks the id of a worker. No image has this place.
+const WORKER_PLACE: InboxSeq = InboxSeq(0);
 
 /// A client's proof of which image it saw at a place.
 #[derive(Clone, Deserialize, IntoParams)]
@@ -37,7 +40,12 @@ const _: () = assert!(PLACES_MAX == 256);
 
 impl ProofParams {
     pub fn image_proofs(&self) -> Result<Vec<ImageProof>, Problem> {
-        Ok(self.parts()?.into_iter().filter(|part| part.digest != LEFT_OUT).collect())
+        Ok(self.parts()?.into_iter().filter(|part| part.digest != LEFT_OUT && part.place != WORKER_PLACE).collect())
+    }
+
+    /// The worker that has leased the images from an ordered pool; 0 if the proofs do not say.
+    pub fn worker(&self) -> Result<u64, Problem> {
+        Ok(self.parts()?.iter().find(|part| part.place == WORKER_PLACE).map_or(0, |part| part.digest))
     }
 
     /// The last place that the client was not shown; 0 if there is none.
@@ -114,6 +122,11 @@ impl AckCoverage {
 /// The proof of one image, as text.
 pub fn proof_text(image: &WaitingImage) -> String {
     format!("{}.{:016x}", image.seq.0, ImageProof::from_image(image).digest)
+}
+
+/// What the proof of a leased image ends with, so that a worker which loses the image's key cannot finish it.
+pub fn worker_text(image: &WaitingImage) -> String {
+    image.turn.as_ref().map(|turn| format!(",{WORKER_PLACE}.{:016x}", turn.worker)).unwrap_or_default()
 }
 
 /// Fails if an ordered inbox has not reached `place`, which means a restore. Only for a client that names the inbox's

@@ -147,6 +147,19 @@ fn deleting_takes_the_image_that_was_read_and_counts_as_received() {
 }
 
 #[test]
+fn ordered_pool_takes_uploads_and_gives_no_image_out_of_turn() {
+    let cluster = start(without_keys(), &[]);
+    let endpoint = endpoint(&cluster, 1);
+    cluster.helio("register track --pool --order-by origin").ok();
+    assert_eq!(s3(endpoint.address(), "PUT /track/a", "cat").status, 200);
+    assert_eq!(s3(endpoint.address(), "HEAD /track/a", "").status, 200);
+    for line in ["GET /track/a", "DELETE /track/a"] {
+        assert!(all(&s3(endpoint.address(), line, ""), "Message")[0].contains("ordered by a key"), "{line}");
+    }
+    assert_eq!(cluster.waiting("track"), 1);
+}
+
+#[test]
 fn list_has_each_key_and_folder_once_whatever_the_size_of_its_pages() {
     let cluster = start(without_keys(), &[]);
     let endpoints = [1, 2].map(|number| endpoint(&cluster, number));

@@ -18,6 +18,7 @@ pub fn pass(fixture: &Fixture, pool: &str, path: &str, receiver: &str) -> String
         name: pool.to_owned(),
         inbox: fixture.cluster.client().inbox(pool).unwrap().inbox,
         place: found.place(),
+        worker: 0,
     };
     let details = found.description.details().clone().without_label("by").without_label("input");
     let details = details.with_label("by", pool).unwrap().with_label("input", &found.image.to_string()).unwrap();

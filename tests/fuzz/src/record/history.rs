@@ -123,6 +123,7 @@ impl Cluster {
             }
             11..=13 => RecordBody::Acked { upto: vec![(inbox, upto)] },
             14..=18 => RecordBody::Forward(ForwardRecord {
+                order_keys: Vec::new(),
                 session: SessionId(SESSION_FIRST + 1 + script.below(2) as u64),
                 source: (inbox, upto),
                 previous: InboxSeq(upto.0.saturating_sub(script.below(16) as u64)),
@@ -132,7 +133,7 @@ impl Cluster {
             19..=21 => self.change_route(script, name),
             22 if script.below(4) == 0 => RecordBody::Register { name: name.to_owned(), seal: "age1x".to_owned() },
             23..=26 => {
-                let input = Some(PoolPlace { name: name.to_owned(), inbox, place: upto }.into());
+                let input = Some(PoolPlace { name: name.to_owned(), inbox, place: upto, worker: 0 }.into());
                 let intent = self.intent(script);
                 let fingerprint =
                     owner.filter(|_| script.below(8) > 0).map_or(intent.fingerprint, |owner| owner.fingerprint);
@@ -169,7 +170,7 @@ impl Cluster {
         } else if script.below(3) == 0 {
             InboxAction::Done { places: vec![place] }
         } else {
-            let input = Some(PoolPlace { name, inbox, place }.into());
+            let input = Some(PoolPlace { name, inbox, place, worker: 0 }.into());
             let fingerprint = self.model.image_at((inbox, place)).fingerprint;
             return self.ready(&Intent { input, fingerprint, reuses_input: script.flag(), ..self.intent(script) });
         };
@@ -223,12 +224,13 @@ impl Cluster {
             input: intent.input.as_ref().map(|input| (input.inbox, input.place)),
             routed: addressed.routed,
             output: None,
+            worker: 0,
         }))
     }
 }
 
 fn configure(name: &str, rules: Rules) -> RecordBody {
-    let body = InboxAction::Configure { is_pool: name == POOL, rules, seal: String::new() };
+    let body = InboxAction::Configure { is_pool: name == POOL, rules, seal: String::new(), order_by: String::new() };
     RecordBody::ChangeInbox(InboxChange { name: name.to_owned(), inbox: InboxId(0), body }, None)
 }
 

@@ -156,7 +156,7 @@ impl HistoryUser {
     pub(super) fn send_on(&mut self, world: &mut World, at: InboxPlace, receiver: &str, is_resealed: bool) {
         let (inbox, place) = at;
         let reviewer = self.reviewer.get_or_insert_with(|| SenderUser::new(world, "reviewer", Routing::Any));
-        let input = PoolPlace { name: TRIAGE.to_owned(), inbox, place };
+        let input = PoolPlace { name: TRIAGE.to_owned(), inbox, place, worker: 0 };
         if !is_resealed {
             return reviewer.pass_on(world, input, receiver);
         }

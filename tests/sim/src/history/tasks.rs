@@ -40,7 +40,7 @@ pub(crate) struct ReplayTask {
 
 impl HistoryTask {
     pub fn configure(name: &str, is_pool: bool, rules: Rules) -> HistoryTask {
-        let body = InboxAction::Configure { is_pool, rules, seal: String::new() };
+        let body = InboxAction::Configure { is_pool, rules, seal: String::new(), order_by: String::new() };
         HistoryTask::Ask(Rpc::ChangeInbox(InboxChange { name: name.to_owned(), inbox: InboxId(0), body }))
     }
 

@@ -141,6 +141,7 @@ fn answer_to(query: &LeaderRequest) -> IsAnswer {
         | LeaderRequest::Postpone(_)
         | LeaderRequest::ChangeHistory(_)
         | LeaderRequest::ChangeRoute(_) => |answer| matches!(answer, LeaderReply::InboxChanged(_)),
+        LeaderRequest::StandBy { .. } => |answer| matches!(answer, LeaderReply::Standbys(_)),
         LeaderRequest::Activity { .. } => |answer| matches!(answer, LeaderReply::Activity(_)),
         LeaderRequest::Drop(..) => |answer| matches!(answer, LeaderReply::Dropped(_)),
     }

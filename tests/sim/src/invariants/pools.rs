@@ -5,7 +5,8 @@
 //!   while leased unless a worker finishes it.
 //! - A result is accepted if and only if its input goes with the same record. Of its outputs, the next one is, and from
 //!   version 14 on any that differs from the last one of its number. No other is.
-//! - A lease has one image, and an image one lease. Only its worker or its time ends a lease.
+//! - A lease has one image, and an image one lease. Only its worker or its time ends a lease, or in an ordered pool
+//!   the end of an earlier lease of its key.
 //! - Attempts never exceed the limit, and fall only when they are given back or renewed. A lease that ran out is
 //!   refunded once at most.
 //! - A reviewer's lease that runs out costs no attempt. History names the reviewer who has finished an image.
@@ -24,6 +25,7 @@ use proto::versions::Version;
 use proto::workers::RetryPolicy;
 
 use crate::invariants::deduplication::DedupChecks;
+use crate::invariants::key_order::KeyOrderChecks;
 use crate::invariants::limits::LimitChecks;
 
 type InboxPlace = (InboxId, InboxSeq);
@@ -87,6 +89,8 @@ pub struct PoolChecks {
     pools: Vec<InboxId>,
     limits: LimitChecks,
     dedup: DedupChecks,
+    /// What is checked about ordered pools.
+    pub order: KeyOrderChecks,
     images: BTreeMap<InboxPlace, PoolImage>,
     leases: BTreeMap<u64, (InboxPlace, u64)>, // its image, and when it is over
     /// Leases that got an image.
@@ -151,9 +155,11 @@ impl PoolChecks {
                 Some(last) => content.is_some() && *last != content,
                 None => at == input.outputs.len(),
             };
+            let is_reviewed = self.images.get(&output.input).is_some_and(|input| input.reviewer.is_some());
+            let is_in_turn = self.order.is_in_turn(output.input, ready.worker, is_reviewed);
             let input = self.images.get_mut(&output.input).filter(is_new);
             // It has no source while it is being erased.
-            let is_due = input.is_some() && state.source_at(output.input).is_some();
+            let is_due = is_in_turn && input.is_some() && state.source_at(output.input).is_some();
             match outcome.accepted() {
                 Some(_) => {
                     let outputs = &mut input.expect("only a new output counts").outputs;
@@ -163,6 +169,8 @@ impl PoolChecks {
                 None => assert!(!is_due, "{output:?} is refused"),
             }
         }
+        let was_reviewed = |place| self.images.get(&place).is_some_and(|image| image.reviewer.is_some());
+        self.order.after(record, outcome, state, was_reviewed);
         for (place, image) in &self.images {
             assert!(
                 !image.is_corrected_by(record) || !state.leases().has_lapsed(place.0, image.lapsed),
@@ -180,6 +188,11 @@ impl PoolChecks {
                         _ => true,
                     };
                     assert_eq!(finisher.is_some(), is_named && has_decider, "{finisher:?} has finished {image:?}");
+                }
+                Some(work) if self.order.cut.contains(place) => {
+                    let is_charged =
+                        work.as_ref().is_none_or(|work| work.attempts > 0 || work.stage != PoolStage::Waiting);
+                    assert!(!is_charged, "{image:?} is charged for an earlier image of its key");
                 }
                 Some(work) if *work != image.work => {
                     self.check_change(image, work.as_ref(), record, state.log_time().as_millis())
@@ -208,7 +221,7 @@ impl PoolChecks {
                 state.log_time().as_millis() + state.inboxes().rules_of(place.0).lease_ms(),
             );
         }
-        self.note_lease(record, outcome, &taken, state.log_time().as_millis());
+        self.note_lease(record, outcome, &taken, state);
         self.note_batch(record, &taken, state);
         for place in &taken {
             self.images.entry(*place).and_modify(|image| image.reviewer = reviewer.cloned());
@@ -245,7 +258,8 @@ impl PoolChecks {
         assert_eq!(left, 0, "{record:?} leases {taken:?} under other ids");
     }
 
-    fn note_lease(&mut self, record: &RecordBody, outcome: &ApplyOutcome, taken: &[InboxPlace], now_ms: u64) {
+    fn note_lease(&mut self, record: &RecordBody, outcome: &ApplyOutcome, taken: &[InboxPlace], state: &State) {
+        let now_ms = state.log_time().as_millis();
         let (RecordBody::ChangeInbox(change, worker), ApplyOutcome::Inbox(Ok(changed), _)) = (record, outcome) else {
             return;
         };
@@ -263,6 +277,8 @@ impl PoolChecks {
                 let worker = worker.as_deref().cloned().unwrap_or_default();
                 let is_passed_over = worker.retries == RetryPolicy::None
                     || worker.retries == RetryPolicy::OfOthers && worker.name == image.worker;
+                // There a retry stays with the worker of its key.
+                let is_passed_over = is_passed_over && state.inboxes().order_of(change.inbox).is_none();
                 assert!(named.0 > 0 || !is_passed_over || now_ms >= image.kept_until_ms, "{worker:?} takes {image:?}");
                 image.lease = lease;
                 // A lease from before an upgrade has no name, even if its repeated request has one.

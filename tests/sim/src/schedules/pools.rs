@@ -104,7 +104,12 @@ impl Run {
 
     pub(crate) fn register_pool(&mut self) -> InboxId {
         self.pass(Duration::from_secs(3));
-        let body = InboxAction::Configure { is_pool: true, rules: Rules::default(), seal: String::new() };
+        let body = InboxAction::Configure {
+            is_pool: true,
+            rules: Rules::default(),
+            seal: String::new(),
+            order_by: String::new(),
+        };
         let change = InboxChange { name: POOLS[0].to_owned(), inbox: InboxId(0), body };
         let request = ClientRequest::ChangeInbox { request: RequestId(1), change, worker: None };
         let reply = self.ask_node(self.world.nodes()[0], request);

@@ -1,5 +1,5 @@
-//! Two pools in a row, a sender that feeds the first, and a real worker for each. Beside them, misbehaving workers
-//! overstay their leases, vanish, repeat old requests and play the operator.
+//! Two pools in a row, a sender that feeds the first, and a real worker for each, and misbehaving workers, which
+//! overstay their leases, vanish, repeat old requests and play the operator. Ordered pools have more senders and workers.
 //!
 //! `PoolChecks` checks the records, and `ledger` the workers. This file checks that no input has two accepted results,
 //! and that the real workers drain the pools.
@@ -36,6 +36,7 @@ use crate::world::{ClientEvent, World};
 
 pub(crate) const POOLS: [&str; 2] = ["detect", "review"];
 const FEEDER: &str = "feeder";
+const CAMERAS: [&str; 3] = ["gate", "yard", "roof"];
 const ROGUES: usize = 3;
 const ATTEMPT_MS: u64 = 6000;
 /// Above the contents of the images for galleries.
@@ -44,8 +45,10 @@ const CONTENT_FIRST: u64 = 1 << 20;
 /// A simulated pipeline of two pools, with correct and misbehaving workers.
 pub(crate) struct Pipeline {
     feeder: SenderUser,
+    /// Further keys of an ordered pool.
+    cameras: Vec<SenderUser>,
     next_feed_at: Timestamp,
-    workers: [SimWorker; 2],
+    workers: Vec<SimWorker>,
     rogues: Vec<RogueWorker>,
     common: PipelineShared,
 }
@@ -55,6 +58,7 @@ struct PipelineShared {
     random: Random,
     pools: [InboxId; 2], // 0 until it is registered
     rules: [Rules; 2],
+    order_by: [&'static str; 2], // empty unless the pools are ordered
     content: u64,
     exclusive_lock: ExclusiveLock, // the real workers are threads of one program
     isolation: IsolationChecks,
@@ -86,7 +90,7 @@ enum RogueStage {
 }
 
 impl Pipeline {
-    pub fn new(world: &mut World, seed: u64) -> Pipeline {
+    pub fn new(world: &mut World, seed: u64, is_ordered: bool) -> Pipeline {
         let mut random = Random::new(seed ^ 0x0070_6f6f_6c73);
         let rules = [(); 2].map(|()| Rules {
             lease_ms: Some(random.within(1000, 2500)),
@@ -97,8 +101,16 @@ impl Pipeline {
             max_images: if random.chance(40) { Some(random.within(1, 6)) } else { None },
             drops_oldest: Some(random.chance(50)),
             max_bytes: None,
+            stops_key: if is_ordered { Some(random.chance(40)) } else { None },
         });
-        let workers = [0, 1].map(|pool| SimWorker::new(world, pool));
+        // Most images lack these labels, and so share a key.
+        let order_by = if is_ordered {
+            [*random.pick(&["of", "origin", "origin"]), *random.pick(&["verdict", "origin"])]
+        } else {
+            [""; 2]
+        };
+        let pools: &[usize] = if is_ordered { &[0, 1, 0] } else { &[0, 1] };
+        let workers = pools.iter().enumerate().map(|(number, &pool)| SimWorker::new(world, number, pool)).collect();
         let rogues = (0..ROGUES).map(|number| RogueWorker::new(world, number, &mut random)).collect();
         let pools = [InboxId(0); 2];
         let finished = BTreeSet::new();
@@ -106,6 +118,7 @@ impl Pipeline {
             random,
             pools,
             rules,
+            order_by,
             content: CONTENT_FIRST,
             exclusive_lock: ExclusiveLock::default(),
             isolation: IsolationChecks::default(),
@@ -114,6 +127,11 @@ impl Pipeline {
         };
         Pipeline {
             feeder: SenderUser::new(world, FEEDER, Routing::Any),
+            cameras: CAMERAS
+                .iter()
+                .filter(|_| is_ordered)
+                .map(|name| SenderUser::new(world, name, Routing::Any))
+                .collect(),
             next_feed_at: Timestamp::ZERO,
             workers,
             rogues,
@@ -130,23 +148,26 @@ impl Pipeline {
         self.rogues.iter().all(|rogue| matches!(rogue.stage, RogueStage::Resting { .. }))
             && self.workers.iter().all(|worker| worker.stage() == worker::WorkerStage::Absent)
             && self.feeder.is_idle()
+            && self.cameras.iter().all(SenderUser::is_idle)
             && world.checks.pools.is_drained()
     }
 
     /// Where it stands, for reports.
     pub fn progress(&self, world: &World) -> String {
-        let workers = self.workers.each_ref().map(SimWorker::stage);
+        let workers = Vec::from_iter(self.workers.iter().map(SimWorker::stage));
         let rogues: Vec<&RogueStage> = self.rogues.iter().map(|rogue| &rogue.stage).collect();
         format!("workers: {workers:?}; rogues: {rogues:?}; in pools: {:?}", world.checks.pools.images())
     }
 
     pub fn step_with(&mut self, world: &mut World, client_events: &[ClientEvent]) {
         let common = &mut self.common;
-        for event in client_events.iter() {
-            self.feeder.hear(world, event);
+        for sender in std::iter::once(&mut self.feeder).chain(&mut self.cameras) {
+            for event in client_events.iter() {
+                sender.hear(world, event);
+            }
+            sender.tick(world);
+            sender.outcomes.clear();
         }
-        self.feeder.tick(world);
-        self.feeder.outcomes.clear();
         if !common.is_ending && common.pools[0].0 > 0 && world.now >= self.next_feed_at {
             self.next_feed_at =
                 world.now + common.random.duration(Duration::from_millis(1), Duration::from_millis(700));
@@ -163,6 +184,12 @@ impl Pipeline {
             }
             let count = if common.pools[1].0 > 0 && common.random.chance(20) { 2 } else { 1 };
             self.feeder.submit(world, content, &POOLS.map(str::to_owned)[..count], length);
+            for camera in self.cameras.iter_mut().filter(|camera| camera.is_idle()) {
+                for _ in 0..common.random.within(0, 3) {
+                    let (content, length) = common.next_image();
+                    camera.submit(world, content, &[POOLS[0].to_owned()], length.min(4000));
+                }
+            }
         }
         for worker in &mut self.workers {
             worker.step_with(world, common, client_events);
@@ -187,20 +214,24 @@ impl PipelineShared {
     }
 
     /// Returns its content.
-    fn send_result(&mut self, world: &mut World, sender: &mut SenderUser, place: InboxSeq) -> u64 {
+    fn send_result(&mut self, world: &mut World, sender: &mut SenderUser, place: InboxSeq, worker: u64) -> u64 {
         let receiver = self.route_or(POOLS[1], world);
         let (content, length) = self.next_image();
-        sender.input = Some(self.input(place));
+        sender.input = Some(self.input(place, worker));
         sender.submit(world, content, &[receiver.to_owned()], length);
         content
+    }
+
+    fn is_ordered(&self) -> bool {
+        !self.order_by[0].is_empty()
     }
 
     fn on_result(&mut self, place: InboxSeq, is_accepted: bool) {
         assert!(!is_accepted || self.finished.insert(place), "two results were accepted for place {place}");
     }
 
-    fn input(&self, place: InboxSeq) -> PoolPlace {
-        PoolPlace { name: POOLS[0].to_owned(), inbox: self.pools[0], place }
+    fn input(&self, place: InboxSeq, worker: u64) -> PoolPlace {
+        PoolPlace { name: POOLS[0].to_owned(), inbox: self.pools[0], place, worker }
     }
 
     fn next_image(&mut self) -> (u64, u64) {
@@ -222,6 +253,10 @@ impl RogueWorker {
             former: random.draw() | 1,
             rest: Vec::new(),
         }
+    }
+
+    fn id(&self) -> u64 {
+        self.who.as_ref().map_or(0, WorkerInfo::id)
     }
 
     fn listen(&mut self, world: &mut World, client_events: &[ClientEvent]) {
@@ -275,6 +310,8 @@ impl RogueWorker {
             }
             (&RogueStage::Renewing(place), Some(_)) => RogueWorker::work(place, now, common),
             (RogueStage::Telling, Some(Ok(_))) => rest(common),
+            // An ordered pool leases only failed images by their place.
+            (RogueStage::Leasing, Some(Err(Refusal::BadRequest))) if common.is_ordered() => rest(common),
             (_, Some(Err(Refusal::NoSpace | Refusal::NotWaiting | Refusal::Damaged))) => rest(common),
             (stage, Some(answer)) => panic!("a rogue that is {stage:?} was told {answer:?}"),
         };
@@ -298,14 +335,20 @@ impl RogueWorker {
         let inbox = common.pools[self.pool];
         let mut images = world.checks.pools.images();
         images.retain(|((pool, _), _)| *pool == inbox);
-        if world.checks.enabled() < Version::BASE || common.is_ending && images.is_empty() && inbox.0 > 0 {
+        let needed = if common.is_ordered() { Version::ORDERED_POOLS } else { Version::BASE };
+        if world.checks.enabled() < needed || common.is_ending && images.is_empty() && inbox.0 > 0 {
             return None;
         }
         if inbox.0 == 0 {
             self.change(
                 world,
                 common,
-                InboxAction::Configure { is_pool: true, rules: common.rules[self.pool], seal: String::new() },
+                InboxAction::Configure {
+                    is_pool: true,
+                    rules: common.rules[self.pool],
+                    seal: String::new(),
+                    order_by: common.order_by[self.pool].to_owned(),
+                },
             );
             return Some(RogueStage::Registering);
         }
@@ -377,10 +420,16 @@ impl RogueWorker {
             }
             3..=6 => Rpc::Postpone(Postponement { name, inbox: common.pools[self.pool], change, delay_ms }),
             _ => {
+                let stops_key = if common.is_ordered() { Some(common.random.chance(50)) } else { None };
                 return self.change(
                     world,
                     common,
-                    InboxAction::Configure { is_pool: true, rules: change, seal: String::new() },
+                    InboxAction::Configure {
+                        is_pool: true,
+                        rules: Rules { stops_key, ..change },
+                        seal: String::new(),
+                        order_by: String::new(),
+                    },
                 );
             }
         };
@@ -390,6 +439,7 @@ impl RogueWorker {
     /// `None`: it vanishes with its image.
     fn finish(&mut self, world: &mut World, common: &mut PipelineShared, place: InboxSeq) -> Option<RogueStage> {
         let lease = self.former;
+        let worker = self.id();
         let (action, stage) = match common.random.within(0, 16) {
             _ if common.is_ending => return None,
             0 => return None,
@@ -406,7 +456,7 @@ impl RogueWorker {
             }
             13.. if self.pool == 0 && common.pools[1].0 > 0 => {
                 let (content, length) = common.next_image();
-                self.sender.input = Some(common.input(place));
+                self.sender.input = Some(common.input(place, self.id()));
                 self.sender.output = 1 + u32::from(common.random.chance(30));
                 self.sender.submit(world, content, &[POOLS[1].to_owned()], length);
                 return Some(RogueStage::SendingOutput(place));
@@ -414,9 +464,9 @@ impl RogueWorker {
             8.. if self.pool == 0 && common.pools[1].0 > 0 => {
                 if common.random.chance(70) {
                     let receiver = common.route_or(POOLS[1], world);
-                    self.sender.pass_on(world, common.input(place), receiver);
+                    self.sender.pass_on(world, common.input(place, worker), receiver);
                 } else {
-                    common.send_result(world, &mut self.sender, place);
+                    common.send_result(world, &mut self.sender, place, worker);
                 }
                 return Some(RogueStage::Sending(place));
             }
@@ -432,7 +482,7 @@ impl RogueWorker {
         self.sender.begin_burst();
         for output in [1, 2, if has_result { 0 } else { 3 }] {
             let (content, length) = common.next_image();
-            self.sender.input = Some(common.input(place));
+            self.sender.input = Some(common.input(place, self.id()));
             self.sender.output = output;
             self.sender.submit(world, content, &[POOLS[1].to_owned()], length);
         }
@@ -444,6 +494,7 @@ impl RogueWorker {
         let change = InboxChange { name: POOLS[self.pool].to_owned(), inbox: common.pools[self.pool], body };
         let Some(who) = &mut self.who else { return self.caller.ask(world, Rpc::ChangeInbox(change)) };
         who.batch = if self.caller.asked.is_multiple_of(3) { 0 } else { 4 };
+        who.session = if common.is_ordered() { 100 + self.pool as u64 } else { 0 };
         who.is_waiting = self.caller.asked.is_multiple_of(2);
         who.avoids_suspects = self.caller.asked.is_multiple_of(5);
         match change.body {

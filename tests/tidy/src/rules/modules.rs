@@ -29,8 +29,19 @@ fn way_of_an_image_and_consensus_group_never_name_each_other() {
 
 #[test]
 fn parts_of_the_state_name_only_what_all_share() {
-    const PARTS: [&str; 10] =
-        ["cluster", "history", "images", "inboxes", "keys", "pools", "routing", "sessions", "shared", "audit_trail"];
+    const PARTS: [&str; 11] = [
+        "cluster",
+        "history",
+        "images",
+        "inboxes",
+        "key_queues",
+        "keys",
+        "pools",
+        "routing",
+        "sessions",
+        "shared",
+        "audit_trail",
+    ];
     const SPANNING: [&str; 5] = ["audit_steps", "mutants", "persist", "transactions", "views"];
     // The state's own file is the folder "".
     let folder_of = |path: &Path| {

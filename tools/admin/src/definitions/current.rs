@@ -46,6 +46,8 @@ pub struct CurrentDefinitions {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InboxDefinition {
     pub is_pool: bool,
+    /// Empty unless it is an ordered pool.
+    pub order_by: String,
     pub seal: String,
     pub rules: Rules,
     pub retention: Option<Retention>,
@@ -74,6 +76,7 @@ impl CurrentDefinitions {
             for status in &page.inboxes {
                 let inbox = InboxDefinition {
                     is_pool: status.pool.is_some(),
+                    order_by: status.order.as_ref().map(|order| order.by.clone()).unwrap_or_default(),
                     seal: status.seal.clone(),
                     rules: status.rules.changed_by(coming(Some(status.inbox)).unwrap_or_default()),
                     retention: normalize_retention(

@@ -52,6 +52,7 @@ pub struct DesiredLink {
 pub struct DesiredInbox {
     pub offset: usize,
     pub is_pool: Option<bool>,
+    order_by: Option<String>,
     pub seal: Option<String>,
     /// A change of the inbox's rules, not the complete set.
     rules: Rules,
@@ -164,12 +165,13 @@ impl DesiredLink {
 }
 
 impl DesiredInbox {
-    /// The inbox after this definition is applied. Its kind and its public key cannot be pruned.
+    /// The inbox after this definition is applied. Its kind, order and public key cannot be pruned.
     pub fn applied_to(&self, before: &InboxDefinition, prunes: bool) -> InboxDefinition {
         let rules = if prunes { Rules::default() } else { before.rules };
         let retention = before.retention.filter(|_| !prunes);
         InboxDefinition {
             is_pool: self.is_pool.unwrap_or(before.is_pool),
+            order_by: self.order_by.clone().unwrap_or_else(|| before.order_by.clone()),
             seal: self.seal.clone().unwrap_or_else(|| before.seal.clone()),
             rules: rules.changed_by(self.rules),
             retention: if self.retention.is_given() {
@@ -186,6 +188,8 @@ impl DesiredInbox {
         let inbox = DesiredInbox {
             offset: name.span().start,
             is_pool: fields.flag("pool")?,
+            order_by: fields
+                .one("order_by", |text| check_name(text).map(|()| text.to_owned()).map_err(FieldError::Name))?,
             // The message must not repeat a private key that was pasted here.
             seal: fields.one("seal", |text| match seal::check_public(text) {
                 Ok(()) => Ok(text.to_owned()),
@@ -196,7 +200,10 @@ impl DesiredInbox {
         };
         fields.finish()?;
         inbox.retention.check().map_err(|error| fields.error(error))?;
-        let has_rules = inbox.is_pool.is_some() || inbox.rules != Rules::default() || inbox.retention.is_given();
+        let has_rules = inbox.is_pool.is_some()
+            || inbox.order_by.is_some()
+            || inbox.rules != Rules::default()
+            || inbox.retention.is_given();
         if is_remote(name.get_ref()) && has_rules {
             return Err(fields.error("a receiver in another cluster has only `seal` here: set its rules there"));
         }

@@ -82,9 +82,10 @@ pub fn link_fields(link: &Link) -> TomlFields {
 }
 
 pub fn inbox_fields(inbox: &InboxDefinition) -> TomlFields {
-    let InboxDefinition { is_pool, seal, rules, retention } = inbox;
+    let InboxDefinition { is_pool, order_by, seal, rules, retention } = inbox;
     given([
         ("pool", flag(*is_pool)),
+        ("order_by", unless_empty(order_by)),
         ("seal", unless_empty(seal)),
         ("max_images", rules.max_images.map(count)),
         ("max_bytes", rules.max_bytes.map(size)),
@@ -94,6 +95,7 @@ pub fn inbox_fields(inbox: &InboxDefinition) -> TomlFields {
         ("retry_after", rules.delay_ms.map(duration)),
         ("lease", rules.lease_ms.map(duration)),
         ("attempt_time", rules.attempt_ms.map(duration)),
+        ("when_failed", rules.is_stopping_keys().then(|| quoted("stop-key"))),
         ("retain_for", retention.map(|own| own.for_ms.map_or_else(|| quoted("unlimited"), duration))),
         ("retain_bytes", retention.and_then(|own| own.bytes).map(size)),
     ])

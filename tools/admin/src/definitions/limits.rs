@@ -108,7 +108,12 @@ fn validate_step(step: &ApplyStep<'_>, current: &CurrentDefinitions) -> Option<S
         }
         ApplyStep::Inbox { name, before, after } if after.rules != Rules::default() => {
             let rules = change_between(before.map(|before| before.rules).unwrap_or_default(), after.rules);
-            let body = InboxAction::Configure { is_pool: after.is_pool, rules, seal: after.seal.clone() };
+            let body = InboxAction::Configure {
+                is_pool: after.is_pool,
+                rules,
+                seal: after.seal.clone(),
+                order_by: after.order_by.clone(),
+            };
             InboxChange { name: (*name).to_owned(), inbox: InboxId(0), body }.check()
         }
         // A route that takes over an inbox's name begins with a default, which counts as a target.

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use heliograph::{Route, RouteRule, Rules};
 use proto::cluster_change::ClusterSettings;
 use proto::grants::Grant;
+use proto::key_order::ORDER_BY_ORIGIN;
 use proto::links::{LinkAction, is_remote, link_of};
 
 use super::current::{CurrentDefinitions, InboxDefinition, KeyDefinition};
@@ -203,6 +204,14 @@ impl<'a> ApplyPlan<'a> {
         let is_target = || routes.values().any(|status| status.route.targets().any(|target| target == name));
         if before.is_some_and(|before| before.is_pool != after.is_pool) {
             Some("its kind cannot change: correct `pool`, or unregister it first")
+        } else if before.is_some_and(|before| before.order_by != after.order_by) {
+            Some("its order cannot change: correct `order_by`, or unregister it first")
+        } else if !after.order_by.is_empty() && !after.is_pool {
+            Some("only pools are ordered by a key: add `pool = true`")
+        } else if after.rules.is_stopping_keys() && after.order_by.is_empty() {
+            Some("only an ordered pool has keys to stop: add `order_by`")
+        } else if !after.seal.is_empty() && !["", ORDER_BY_ORIGIN].contains(&after.order_by.as_str()) {
+            Some("no node can read the labels of sealed images: order it by \"origin\"")
         } else if after.rules.is_for_pool() && !after.is_pool {
             Some("only pools have attempts and leases: add `pool = true`")
         } else if before.is_none() && routes.contains_key(name) {

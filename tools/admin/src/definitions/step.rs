@@ -78,6 +78,7 @@ pub fn change_between(before: Rules, after: Rules) -> Rules {
         attempt_ms: change(before.attempt_ms, after.attempt_ms),
         attempts: change(before.attempts, after.attempts),
         delay_ms: change(before.delay_ms, after.delay_ms),
+        stops_key: change(before.stops_key, after.stops_key),
     }
 }
 
@@ -94,7 +95,7 @@ fn change_inbox(
     let is_new_pool = is_new && after.is_pool;
     // A full log refuses registering, but takes the limits and retentions that free space.
     let inbox = if is_new_pool || change != Rules::default() {
-        client.configure(name, is_new_pool, change, seal)?
+        client.configure_as(name, is_new_pool, &after.order_by, change, seal)?
     } else if is_new || !seal.is_empty() {
         client.register_sealed(name, seal)?
     } else {

@@ -4,6 +4,7 @@ pub mod failed;
 pub mod filters;
 pub mod history;
 pub mod limit_changes;
+pub mod order;
 pub mod pages;
 pub mod relatives;
 pub mod retention;

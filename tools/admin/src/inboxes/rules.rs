@@ -39,6 +39,20 @@ pub struct RuleArguments {
     #[arg(long, value_name = "DURATION", value_parser = milliseconds(LEASE_MS_MIN, WORK_MS_MAX))]
     #[arg(help_heading = "Pools (0 restores the default)")]
     attempt_time: Option<u64>,
+    /// What an ordered pool does when an image has failed for good: `set-aside` the image and go on with its key, or
+    /// `stop-key` until the image is retried or dropped [default: set-aside]
+    #[arg(long, value_name = "WHAT", hide_possible_values = true)]
+    #[arg(help_heading = "Pools (0 restores the default)")]
+    when_failed: Option<WhenFailed>,
+}
+
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+enum WhenFailed {
+    /// The later images of its key go on.
+    #[value(alias = "0")]
+    SetAside,
+    /// They wait for it.
+    StopKey,
 }
 
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +75,7 @@ impl RuleArguments {
             attempt_ms: self.attempt_time,
             attempts: self.attempts,
             delay_ms: self.retry_after,
+            stops_key: self.when_failed.map(|what| what == WhenFailed::StopKey),
         }
     }
 }
@@ -145,6 +160,7 @@ pub fn text_of(rules: &Rules) -> Vec<String> {
         rules.delay_ms.map(|ms| format!("retries after {}", format_duration(ms))),
         rules.lease_ms.map(|ms| format!("leases for {}", format_duration(ms))),
         rules.attempt_ms.map(|ms| format!("{} for an attempt", format_duration(ms))),
+        rules.stops_key.map(|stops| format!("a failed image {}", if stops { "stops its key" } else { "is set aside" })),
     ];
     parts.into_iter().flatten().collect()
 }
@@ -156,5 +172,6 @@ pub fn json_of(rules: &Rules) -> Value {
         "when_full": rules.drops_oldest.map(|drops| if drops { "drop-oldest" } else { "refuse" }),
         "attempts": rules.attempts, "retry_after_ms": rules.delay_ms, "lease_ms": rules.lease_ms,
         "attempt_time_ms": rules.attempt_ms,
+        "when_failed": rules.stops_key.map(|stops| if stops { "stop-key" } else { "set-aside" }),
     })
 }

@@ -9,7 +9,7 @@
 // lost, `--append` continues, and the images that the cluster still remembers do not arrive twice.
 //
 // Images keep their sender and name, and in a salvage also their origin, path, time and labels. A salvage registers a
-// missing inbox with its public key, and a pool with its rules for leases and attempts. Leased and failed images get
+// missing inbox with its public key, and a pool with its order and rules for leases and attempts. Leased and failed images get
 // all their attempts again. A migration seals the images of a receiver that has a public key in the new cluster.
 
 use std::path::Path;
@@ -46,6 +46,8 @@ pub struct OldInbox {
     /// Its public key, or empty.
     pub seal: String,
     pub pool: Option<Rules>,
+    /// What the pool is ordered by, or empty.
+    pub order_by: String,
     pub images: Vec<OldImage>,
 }
 
@@ -213,14 +215,14 @@ impl<'a> InboxTransfer<'a> {
 }
 
 fn register(client: &mut Client, inbox: &OldInbox) -> Result<InboxStatus, ClientError> {
-    let OldInbox { name, seal, pool, .. } = inbox;
+    let OldInbox { name, seal, pool, order_by, .. } = inbox;
     match client.inbox(name) {
         // `helio register` asks the other cluster about a name behind a link.
         Err(ClientError::Refused { refusal: Refusal::UnknownReceiver, .. }) if !is_remote(name) => {}
         found => return found,
     }
     match pool {
-        Some(rules) => client.configure(name, true, *rules, seal)?,
+        Some(rules) => client.configure_as(name, true, order_by, *rules, seal)?,
         None if seal.is_empty() => client.register(name)?,
         None => client.register_sealed(name, seal)?,
     };

@@ -73,6 +73,7 @@ pub struct RecordedInbox {
     pub name: String,
     pub seal: String,
     pub is_pool: bool,
+    pub order_by: String,
     pub rules: Rules,
 }
 
@@ -258,6 +259,7 @@ impl SalvageCatalog {
                 name: item.name.to_string(),
                 seal: item.seal.clone(),
                 is_pool: extra.is_pool,
+                order_by: item.order_by.clone(),
                 rules: extra.rules,
             };
             self.receivers.insert(item.inbox, receiver);
@@ -277,9 +279,15 @@ impl SalvageCatalog {
             RecordBody::ChangeInbox(change, _) => {
                 let named = RecordedInbox { name: change.name.clone(), ..RecordedInbox::default() };
                 match &change.body {
-                    InboxAction::Configure { is_pool, rules, seal } => (
+                    InboxAction::Configure { is_pool, rules, seal, order_by } => (
                         InboxId(index),
-                        RecordedInbox { seal: seal.clone(), is_pool: *is_pool, rules: *rules, ..named },
+                        RecordedInbox {
+                            seal: seal.clone(),
+                            is_pool: *is_pool,
+                            order_by: order_by.clone(),
+                            rules: *rules,
+                            ..named
+                        },
                     ),
                     action => (change.inbox, RecordedInbox { is_pool: action.is_work(), ..named }),
                 }

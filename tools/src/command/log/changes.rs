@@ -11,10 +11,11 @@ use serde_json::{Value, json};
 pub fn text_of(change: &InboxChange, worker: Option<&WorkerInfo>) -> String {
     let list = |places: &[InboxSeq]| places.iter().map(InboxSeq::to_string).collect::<Vec<_>>().join(" ");
     let what = match &change.body {
-        InboxAction::Configure { is_pool, rules, seal } => {
+        InboxAction::Configure { is_pool, rules, seal, order_by } => {
+            let order = (!order_by.is_empty()).then(|| format!("ordered by {order_by}"));
             let kind = if *is_pool { "registered as a pool" } else { "registered" }.to_owned();
             let sealed = (!seal.is_empty()).then(|| format!("sealed for {seal}"));
-            [kind].into_iter().chain(rules::text_of(rules)).chain(sealed).collect::<Vec<_>>().join(", ")
+            [kind].into_iter().chain(order).chain(rules::text_of(rules)).chain(sealed).collect::<Vec<_>>().join(", ")
         }
         InboxAction::Lease { lease, place, done, .. } => {
             let done = if done.0 == 0 { String::new() } else { format!("place {done} is done, and ") };
@@ -44,8 +45,9 @@ pub fn json_of(change: &InboxChange, worker: Option<&WorkerInfo>) -> Value {
     let of_places = |action, places: &[InboxSeq]| json!({ "action": action, "places": Vec::from_iter(places.iter().map(|place| place.0)) });
     let id = |lease: &u64| format!("{lease:016x}");
     let mut body = match &change.body {
-        InboxAction::Configure { is_pool, rules, seal } => {
-            json!({ "action": "configure", "pool": is_pool, "rules": rules::json_of(rules), "key": seal })
+        InboxAction::Configure { is_pool, rules, seal, order_by } => {
+            let order_by = (!order_by.is_empty()).then_some(order_by);
+            json!({ "action": "configure", "pool": is_pool, "rules": rules::json_of(rules), "key": seal, "order_by": order_by })
         }
         InboxAction::Lease { lease, lease_ms, place, done, wait_ms: _ } => {
             json!({ "action": "lease", "lease": id(lease), "lease_ms": lease_ms, "place": place.0, "done": done.0 })

@@ -22,7 +22,8 @@ are left.
 
 COMMAND gets these variables:
   HELIO_IMAGE_*        PATH, NAME, SENDER, ORIGIN, LABELS (JSON), TYPE, ID, ATTEMPT, MODIFIED,
-                       PLACE, BYTES, CHECKSUM and ACCEPTED_MS
+                       PLACE, BYTES, CHECKSUM and ACCEPTED_MS; in an ordered pool ORDER_KEY, and BEGINS_KEY,
+                       which is 1 unless this job follows a success with the key's previous image
   HELIO_RESULT_LABELS  a file for the result's labels, as KEY=VALUE lines or a JSON object;
                        @name and @type set its name and type, and @remove=KEY removes a label
   HELIO_OUTPUTS        a directory for further results; FILE.labels has the labels of FILE

@@ -50,7 +50,7 @@ impl InboxMetrics {
         let age = |inbox: &InboxStatus| {
             if inbox.waiting_images() == 0 { 0 } else { self.now_ms.saturating_sub(inbox.oldest_ms) / 1000 }
         };
-        let gauges: [(&str, &str, Getter<'_>); 7] = [
+        let gauges: [(&str, &str, Getter<'_>); 8] = [
             (
                 "inbox_images",
                 "Images that wait in an inbox, including leased and failed ones.",
@@ -64,6 +64,9 @@ impl InboxMetrics {
             }),
             ("inbox_failed", "Failed images of a pool: its dead-letter queue.", &|inbox| {
                 inbox.pool.map_or(0, |pool| pool.failed)
+            }),
+            ("inbox_stopped_keys", "Keys of an ordered pool that a failed image has stopped.", &|inbox| {
+                inbox.order.as_ref().map_or(0, |order| order.stopped_keys)
             }),
             (
                 "inbox_receivers",

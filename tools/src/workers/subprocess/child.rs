@@ -73,6 +73,8 @@ impl Invocation<'_> {
             ("HELIO_IMAGE_TYPE", head.details.content_type().unwrap_or_default().to_owned()),
             ("HELIO_IMAGE_ID", head.image.to_string()),
             ("HELIO_IMAGE_ATTEMPT", self.job.attempt.to_string()),
+            ("HELIO_IMAGE_ORDER_KEY", self.job.order_key().unwrap_or_default().to_owned()),
+            ("HELIO_IMAGE_BEGINS_KEY", if self.job.begins_key { "1" } else { "" }.to_owned()),
             ("HELIO_IMAGE_NAME", head.name.replace('\0', "\u{fffd}")),
             ("HELIO_IMAGE_MODIFIED", details::modified(&head.details).unwrap_or_default()),
             ("HELIO_IMAGE_PLACE", head.seq.to_string()),

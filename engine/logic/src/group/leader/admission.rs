@@ -40,6 +40,7 @@ use crate::group::leader::remote_full::RemoteFullInboxes;
 use crate::group::leader::replacements::ReplacementRequests;
 use crate::group::leader::rules;
 use crate::group::leader::runs::{RunImage, worst_case_intent};
+use crate::group::leader::standbys::StandbyLines;
 use crate::group::leader::undecided::{UndecidedImages, answer_to};
 use crate::group::membership::revocations::revoked_by;
 use crate::group::state::{ApplyOutcome, Recipients, State};
@@ -70,6 +71,9 @@ pub(crate) struct Proposer {
     pub(super) remote_full: RemoteFullInboxes,
     pub(super) trimmer: HistoryTrimmer,
     pub(super) workers: IdleWorkers,
+    pub(super) standbys: StandbyLines,
+    /// Records whose descriptions a forward needs, and which are only on disk.
+    pub missing_descriptions: Vec<LogIndex>,
     pub(super) activity: ActivityTracker,
     pub(super) expiry: ExpiryScheduler,
     pub(super) replacements: ReplacementRequests,
@@ -208,6 +212,7 @@ impl Admitter<'_> {
             LeaderRequest::Drop(drop, _) => self.on_inbox_request(asker, &drop),
             LeaderRequest::ChangeInbox(change, worker) if is_repeat => self.repeat_inbox_change(asker, change, worker),
             LeaderRequest::ChangeInbox(change, worker) => self.change_inbox(asker, change, worker),
+            LeaderRequest::StandBy { standby } => self.stand_by(asker, standby),
             LeaderRequest::Activity { name, first } => self.answer_activity(asker, &name, first),
             LeaderRequest::ChangeHistory(change) => self.change_history(asker, change),
             LeaderRequest::Forward(forwarding) => {

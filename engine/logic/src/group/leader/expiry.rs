@@ -99,6 +99,7 @@ impl ExpiryScheduler {
             leasing.is_some()
                 || postponed.is_some()
                 || state.history().images() > 0
+                || state.key_queues().index().idle_keys() > 0
                 || next.iter().any(|&inbox| state.expiry_of(inbox).is_some())
         };
         let last_step = state.log_time().max(self.stepped_at);

@@ -9,6 +9,7 @@ use proto::refusal::Refusal;
 
 use super::admission::Admitter;
 use super::answers::answer;
+use crate::group::state::FetchedDescriptions;
 use crate::io::mutant::Mutant;
 use crate::io::replies::{Rejection, ReplyTo};
 
@@ -47,8 +48,14 @@ impl Admitter<'_> {
                 answer(self.out, asker, LeaderReply::Forwarded(forwarded));
                 return Ok(());
             }
-            let mut forward =
-                ForwardRecord { session, source: (inbox, first), previous: InboxSeq(0), receivers, is_send_only };
+            let mut forward = ForwardRecord {
+                session,
+                source: (inbox, first),
+                previous: InboxSeq(0),
+                receivers,
+                is_send_only,
+                order_keys: Vec::new(),
+            };
             state.check_forward(&forward)?;
             if let Some(name) = self.proposer.remote_full.find(&forward.receivers, self.now.mono) {
                 return Err(Rejection::new(
@@ -58,6 +65,22 @@ impl Admitter<'_> {
             }
             for place in places {
                 forward.source.1 = place;
+                match state.read(&FetchedDescriptions::new(), |reader| {
+                    reader.order_keys_of(forward.source, &forward.receivers)
+                }) {
+                    Ok(order_keys) => forward.order_keys = order_keys,
+                    // The client asks again for the places that have not been passed.
+                    Err(missing) => {
+                        self.proposer.missing_descriptions.extend(missing);
+                        if place == first {
+                            return Err(Rejection::new(
+                                Refusal::Busy,
+                                "the leader is reading the images' keys; try again",
+                            ));
+                        }
+                        break;
+                    }
+                }
                 self.proposer.propose(None, RecordBody::Forward(forward.clone()));
                 forward.previous = place;
             }

@@ -13,10 +13,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::ids::InboxId;
-use proto::pools::{InboxChange, PLACES_MAX};
+use proto::pools::{InboxAction, InboxChange, PLACES_MAX};
 use proto::time::{LogTime, Timestamp};
 use proto::workers::WorkerInfo;
 
+use super::key_assignment::KeyAssigner;
 use super::roster::WorkerRoster;
 use crate::group::state::State;
 use crate::io::limits::{IDLE_WORKER_TTL, IDLE_WORKERS_MAX};
@@ -40,6 +41,7 @@ pub(super) struct IdleWorkers {
     /// For each pool, the number of called workers that have not asked again yet.
     called: BTreeMap<InboxId, usize>,
     pub roster: WorkerRoster,
+    pub keys: KeyAssigner,
 }
 
 /// A request for a lease.
@@ -101,21 +103,39 @@ impl IdleWorkers {
 
     /// The first worker of a pool for which there is an image.
     pub fn take_served(&mut self, state: &State, inbox: InboxId, log_time: LogTime) -> Option<IdleWorker> {
+        let first = if state.inboxes().order_of(inbox).is_some() {
+            self.first_with_key(state, inbox, log_time)?
+        } else {
+            self.first_with_image(state, inbox, log_time)?
+        };
+        let idle = self.idle.remove(&first)?;
+        self.arrivals.remove(&(inbox, idle.lease));
+        Some(idle)
+    }
+
+    fn first_with_key(&mut self, state: &State, inbox: InboxId, log_time: LogTime) -> Option<(InboxId, u64)> {
+        state.key_queues().index().awaited_owners(inbox).next()?;
+        self.idle.range_mut((inbox, 0)..=(inbox, u64::MAX)).find_map(|(&arrival, idle)| {
+            let InboxAction::Lease { done, .. } = idle.change.body else { return None };
+            let worker = idle.worker.as_mut()?;
+            worker.keys = self.keys.keys_for(state, inbox, worker, done, log_time);
+            if worker.keys.is_empty() { None } else { Some(arrival) }
+        })
+    }
+
+    fn first_with_image(&mut self, state: &State, inbox: InboxId, log_time: LogTime) -> Option<(InboxId, u64)> {
         let mut queue = self.idle.range_mut((inbox, 0)..=(inbox, u64::MAX)).take(PLACES_MAX).peekable();
         let taken: usize = self.promised.get(&inbox).into_iter().chain(self.called.get(&inbox)).sum();
         let has_image = |worker: Option<&WorkerInfo>| state.available(inbox, log_time, taken + 1, worker) > taken;
         if queue.peek().is_none() || !has_image(None) {
             return None;
         }
-        let first = queue.find_map(|(&key, idle)| {
+        queue.find_map(|(&key, idle)| {
             if let Some(worker) = &mut idle.worker {
                 worker.retries = self.roster.retries_for(inbox, worker);
             }
             if has_image(idle.worker.as_deref()) { Some(key) } else { None }
-        })?;
-        let idle = self.idle.remove(&first)?;
-        self.arrivals.remove(&(inbox, idle.lease));
-        Some(idle)
+        })
     }
 
     /// Removes and returns the workers whose deadline has passed. Drops those whose node has stopped repeating the
@@ -176,7 +196,6 @@ impl IdleWorkers {
 #[cfg(test)]
 mod tests {
     use proto::ids::{CoreAddress, CoreId, InboxSeq, NodeId, RequestId};
-    use proto::pools::InboxAction;
     use proto::rules::Rules;
 
     use super::*;

@@ -7,18 +7,20 @@ use proto::activity::ActivityPage;
 use proto::history::HistoryAction;
 use proto::ids::{InboxId, InboxSeq, NodeId};
 use proto::limits::BLOCK_BYTES;
-use proto::peer::{Intent, LeaderReply};
+use proto::peer::{Intent, Lane, LeaderReply, PeerMessage};
 use proto::pools::{InboxAction, InboxChange, InboxChanged};
-use proto::record::RecordBody;
+use proto::record::{Ready, RecordBody};
 use proto::refusal::Refusal;
 use proto::remedies;
 use proto::rules::LEASE_MS_MIN;
+use proto::standbys::{STANDBYS_MAX, StandbyReceiver, Standbys};
 use proto::timelines::ImageProof;
 use proto::workers::WorkerInfo;
 
 use super::admission::{Admitter, Proposer};
 use super::answers::{answer, refuse};
 use super::rules::TEXT_OF_RESTORED;
+use crate::group::consensus::group_address;
 use crate::group::leader::idle_workers::IdleWorker;
 use crate::group::state::{ApplyOutcome, State};
 use crate::io::events::{Effect, Now};
@@ -38,7 +40,10 @@ impl Admitter<'_> {
         let inbox = change.inbox;
         let log_time = self.proposer.log_time;
         let node = asker.core.node;
+        let is_ordered = state.inboxes().order_of(inbox).is_some();
         if let Some(worker) = &mut worker {
+            worker.keys.clear();
+            worker.session = if is_ordered { worker.session } else { 0 };
             let has_choice = matches!(change.body, InboxAction::Lease { .. })
                 && self.proposer.workers.roster.has_other_elsewhere(inbox, worker, node);
             worker.near = if has_choice { node } else { NodeId(0) };
@@ -63,10 +68,20 @@ impl Admitter<'_> {
         if let Some(worker) = &mut worker {
             worker.retries = workers.roster.retries_for(inbox, worker);
         }
-        let has_image = workers.has_image(state, inbox, log_time, worker.as_deref());
+        let has_image = match change.body {
+            _ if !is_ordered => workers.has_image(state, inbox, log_time, worker.as_deref()),
+            InboxAction::Lease { place: InboxSeq(0), done, .. } => {
+                let worker = worker.get_or_insert_default();
+                let assigner = &mut self.proposer.workers.keys;
+                assigner.on_request(state, inbox, worker, log_time);
+                worker.keys = assigner.keys_for(state, inbox, worker, done, log_time);
+                !worker.keys.is_empty()
+            }
+            _ => false,
+        };
         if let Some(worker) = &mut worker {
             self.note_worker(&change, worker, node, has_image);
-            if worker.batch > 1 && matches!(change.body, InboxAction::Lease { .. }) {
+            if worker.batch > 1 && !is_ordered && matches!(change.body, InboxAction::Lease { .. }) {
                 worker.batch = self.proposer.workers.share_of(state, inbox, log_time, worker);
             }
         }
@@ -151,6 +166,14 @@ impl Admitter<'_> {
             if let Some(worker) = &worker {
                 self.note_worker(&change, worker, asker.core.node, false);
             }
+            if self.state.inboxes().order_of(inbox).is_some() {
+                self.proposer.workers.keys.on_request(
+                    self.state,
+                    inbox,
+                    &worker.unwrap_or_default(),
+                    self.proposer.log_time,
+                );
+            }
         } else if !self.proposer.workers.is_proposed(inbox, lease) {
             refuse(self.out, asker, Refusal::NoLeader, "the leader does not know this request; ask again");
         }
@@ -205,6 +228,36 @@ impl Admitter<'_> {
         }
         None
     }
+
+    /// Answers `LeaderRequest::StandBy`.
+    pub(super) fn stand_by(&mut self, asker: ReplyTo, standby: Option<StandbyReceiver>) {
+        let state = self.state;
+        let lines = &mut self.proposer.standbys;
+        let Some(standby) = standby else {
+            return answer(self.out, asker, LeaderReply::Standbys(lines.list(state)));
+        };
+        let inbox = match state.inboxes().id_of(&standby.name) {
+            None => return refuse(self.out, asker, Refusal::UnknownReceiver, &state.no_inbox_text(&standby.name)),
+            Some(pool) if state.inboxes().is_pool(pool) => {
+                return refuse(self.out, asker, Refusal::BadRequest, &remedies::is_a_pool(&standby.name));
+            }
+            Some(inbox) => inbox,
+        };
+        if let Some(home) = state.ring().home(&standby.name) {
+            let message = PeerMessage::ReceiverQuery { inbox };
+            self.out.push(Effect::Send { to: group_address(home.node), lane: Lane::Control, message, body: None });
+        }
+        match lines.on_request(inbox, standby, self.now.mono) {
+            Some(has_turn) => {
+                answer(self.out, asker, LeaderReply::Standbys(Standbys { has_turn, waiting: Vec::new() }))
+            }
+            None => {
+                let text =
+                    format!("{STANDBYS_MAX} receivers stand by already, and the cluster takes no more: end some");
+                refuse(self.out, asker, Refusal::Busy, &text);
+            }
+        }
+    }
 }
 
 impl Proposer {
@@ -218,6 +271,8 @@ impl Proposer {
             }
         }
         self.workers.roster.on_tick(now.mono);
+        self.workers.keys.on_tick(state, self.log_time);
+        self.standbys.on_tick(now.mono);
         self.activity.on_tick(state, self.log_time);
         self.trim(state, now);
         self.workers.forget_promises(self.log_time);
@@ -263,6 +318,12 @@ impl Proposer {
         {
             inboxes = std::slice::from_ref(&change.inbox);
         }
+        // A result may have freed a key for another worker.
+        if let RecordBody::Ready(Ready { input: Some((pool, _)), .. }) = *record
+            && state.inboxes().order_of(pool).is_some()
+        {
+            self.serve_idle_workers(out, state, pool);
+        }
         for &inbox in inboxes {
             self.serve_idle_workers(out, state, inbox);
             if let Some(record) = self.expiry.record_for(state, inbox, now.mono, self.log_time) {
@@ -274,6 +335,11 @@ impl Proposer {
     /// A node says that receivers are connected to it.
     pub fn on_receiving(&mut self, state: &State, inboxes: &[InboxId], now: Now) {
         self.expiry.on_receiving(state, inboxes, now.mono);
+    }
+
+    /// An inbox's home says whether that has a receiver.
+    pub fn on_receiver_report(&mut self, inbox: InboxId, home: NodeId, connection: u64, now: Now) {
+        self.standbys.on_report(inbox, home, connection, now.mono);
     }
 
     /// How many workers of each pool wait for an image, or pause between two batches.

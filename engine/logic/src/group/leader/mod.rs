@@ -10,6 +10,8 @@
 //! | `runs`, `answers` | images of a batch that need not wait; one answer for many |
 //! | `inboxes`, `expiry` | admits changes of inboxes; when leases end and limits delete images |
 //! | `idle_workers`, `roster` | workers that wait for an image; how well each does |
+//! | `key_assignment` | which worker gets which keys of an ordered pool |
+//! | `standbys` | when a receiver that stands by takes over |
 //! | `activity`, `job_timer`, `sliding_window` | how fast pools are; the job time of one worker; sums over a minute |
 //! | `forwards`, `history_trimmer` | admits forwards; when history is trimmed, and gives way to new images |
 //! | `remote_full` | backpressure for remote receivers whose inbox is full |
@@ -31,6 +33,7 @@ mod idle_workers;
 mod inboxes;
 mod job_timer;
 pub mod join_requests;
+mod key_assignment;
 mod remote_full;
 mod replacements;
 mod rereplication;
@@ -39,6 +42,7 @@ mod rules;
 mod runs;
 mod sliding_window;
 mod slow_nodes;
+mod standbys;
 mod undecided;
 mod voters;
 

@@ -54,6 +54,7 @@ impl RunImage {
     /// The record that accepts it.
     pub fn record(&self, low_water: Sequence, inboxes: &[InboxId]) -> Ready {
         Ready {
+            worker: 0,
             image: self.image,
             low_water,
             fingerprint: self.own.fingerprint,

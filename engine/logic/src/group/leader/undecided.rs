@@ -307,6 +307,8 @@ impl OpenImage {
             }
             holders.truncate(copies); // Surplus holders free their copies.
             let input = pending.intent.finishes();
+            let ordered_input =
+                pending.intent.input.as_ref().filter(|input| state.inboxes().order_of(input.inbox).is_some());
             match state.resolve_recipients_again(&pending.intent, pending.choice.as_ref()) {
                 Ok(Recipients { inboxes: receivers, routed, .. }) => {
                     let description = description.clone();
@@ -323,6 +325,7 @@ impl OpenImage {
                         input,
                         routed,
                         output: pending.intent.as_output(),
+                        worker: ordered_input.map_or(0, |input| input.worker),
                     };
                     Some(RecordBody::Ready(ready))
                 }
@@ -429,7 +432,9 @@ fn text_of(refusal: Refusal, image: ImageId) -> String {
                 "image {image} was accepted, but no node has its bytes any more; send it again under a new image id"
             )
         }
-        Refusal::NotWaiting => format!("the input of image {image} has another result already, or was deleted"),
+        Refusal::NotWaiting => {
+            format!("the input of image {image} has another result already, was deleted, or is out of turn")
+        }
         Refusal::BadRequest => remedies::image_unrouted(image),
         Refusal::Repeated => format!("image {image} repeats one that was accepted a short while ago"),
         Refusal::WrongSeal => format!("image {image} was not sealed for the keys of its receivers"),

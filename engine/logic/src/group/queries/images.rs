@@ -162,6 +162,7 @@ impl Queries {
                 Ok(Some(image)) => {
                     leased.name = image.name;
                     leased.details = image.details;
+                    leased.turn = image.turn;
                 }
                 Ok(None) => changed = InboxChanged { leased: None, lease_ms: 0, is_over: true, ..changed },
                 Err(missing) => {

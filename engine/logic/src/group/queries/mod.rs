@@ -94,6 +94,7 @@ impl Queries {
                 }
                 self.barrier.waiter(core, conn).inbox_to_open = Some(name);
             }
+            CoreNote::InboxSilence { conn, is_silent } => self.receiver_connections.set_silent(conn, is_silent),
             CoreNote::InboxEndQuery { conn, request } => self.barrier.waiter(core, conn).end = Some(request),
             CoreNote::InboxPull { conn, after } => self.subscriptions.on_pull(state, conn, after, cx.out),
             CoreNote::InboxUnsubscribe { conn } => {
@@ -107,6 +108,12 @@ impl Queries {
             CoreNote::GrantsQuery { round } => drop(self.barrier.next.cores.insert(core, round)),
             other => unreachable!("{other:?} is no query"),
         }
+    }
+
+    /// See `PeerMessage::ReceiverReport`.
+    pub fn live_receiver_of(&self, state: &State, inbox: InboxId) -> u64 {
+        let conn = state.inboxes().name_of(inbox).and_then(|name| self.receiver_connections.live(name));
+        conn.map_or(0, |conn| conn.0.saturating_add(1))
     }
 
     /// Wakes the subscriptions and long polls that an applied record affects.

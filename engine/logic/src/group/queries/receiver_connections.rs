@@ -1,7 +1,7 @@
 //! Allows one receiver for each inbox across the cores of a node: the newest connection wins. Each core does the same
 //! for its own connections.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto::ids::CoreId;
@@ -14,6 +14,8 @@ use crate::io::events::ConnId;
 pub(super) struct ReceiverConnections {
     by_name: BTreeMap<Arc<str>, (CoreId, ConnId)>,
     by_conn: BTreeMap<ConnId, Arc<str>>,
+    /// Those of them whose receivers have fallen silent.
+    silent: BTreeSet<ConnId>,
 }
 
 impl ReceiverConnections {
@@ -37,7 +39,21 @@ impl ReceiverConnections {
         known.filter(|(other_core, _)| *other_core != core)
     }
 
+    /// The connection of an inbox's receiver, unless that has fallen silent.
+    pub fn live(&self, name: &str) -> Option<ConnId> {
+        self.by_name.get(name).map(|&(_, conn)| conn).filter(|conn| !self.silent.contains(conn))
+    }
+
+    pub fn set_silent(&mut self, conn: ConnId, is_silent: bool) {
+        if is_silent && self.by_conn.contains_key(&conn) {
+            self.silent.insert(conn);
+        } else {
+            self.silent.remove(&conn);
+        }
+    }
+
     pub fn close(&mut self, conn: ConnId) {
+        self.silent.remove(&conn);
         if let Some(name) = self.by_conn.remove(&conn) {
             self.by_name.remove(&name);
         }

@@ -65,7 +65,7 @@ pub(super) fn audit_draft(state: &StateBefore<'_>, record: &Record) -> Option<Au
         }
         RecordBody::Grant(grant) => grant_step(state, grant, false),
         RecordBody::Restrict(grant) => grant_step(state, grant, true),
-        RecordBody::Register { name, seal } => registration_step(state, name, false, Rules::default(), seal),
+        RecordBody::Register { name, seal } => registration_step(state, name, false, Rules::default(), seal, ""),
         RecordBody::Postpone(Postponement { name, change, delay_ms, .. }) => {
             let action = if name.is_empty() { AuditAction::Setting } else { AuditAction::Inbox };
             Some(step(action, name, &format!("after {} s: {}", delay_ms / 1000, rules_text(*change))))
@@ -116,6 +116,7 @@ fn registration_step(
     is_pool: bool,
     change: Rules,
     seal: &str,
+    order_by: &str,
 ) -> Option<AuditDraft> {
     let inbox = state.inboxes.id_of(name);
     let keeps_rules = |inbox| {
@@ -125,6 +126,7 @@ fn registration_step(
     };
     let detail = joined([
         inbox.is_none().then(|| if is_pool { "registered as a pool" } else { "registered" }.to_owned()),
+        named("order-by", Some(order_by).filter(|order_by| !order_by.is_empty() && inbox.is_none())),
         (change != Rules::default() && !inbox.is_some_and(keeps_rules)).then(|| rules_text(change)),
         named("public-key", Some(seal).filter(|seal| !seal.is_empty() && *seal != state.inboxes.seal_of(name))),
     ]);
@@ -142,7 +144,9 @@ fn drop_step(state: &StateBefore<'_>, inbox: InboxId, unregister: bool) -> Optio
 
 fn inbox_step(state: &StateBefore<'_>, InboxChange { name, body, .. }: &InboxChange) -> Option<AuditDraft> {
     match body {
-        InboxAction::Configure { is_pool, rules, seal } => registration_step(state, name, *is_pool, *rules, seal),
+        InboxAction::Configure { is_pool, rules, seal, order_by } => {
+            registration_step(state, name, *is_pool, *rules, seal, order_by)
+        }
         InboxAction::Retry { .. } => Some(step(AuditAction::Retry, name, "")),
         InboxAction::Discard { is_received: false, .. } => Some(step(AuditAction::Drop, name, "waiting")),
         _ => None,
@@ -255,7 +259,8 @@ fn settings_text(settings: &ClusterSettings) -> String {
 }
 
 fn rules_text(rules: Rules) -> String {
-    let Rules { max_images, max_bytes, keep_ms, drops_oldest, lease_ms, attempt_ms, attempts, delay_ms } = rules;
+    let Rules { max_images, max_bytes, keep_ms, drops_oldest, lease_ms, attempt_ms, attempts, delay_ms, stops_key } =
+        rules;
     joined([
         named("max-images", max_images),
         named("max-bytes", max_bytes),
@@ -265,6 +270,7 @@ fn rules_text(rules: Rules) -> String {
         named("attempt-time-ms", attempt_ms),
         named("attempts", attempts),
         named("retry-after-ms", delay_ms),
+        named("when-failed", stops_key.map(|stops| if stops { "stop-key" } else { "set-aside" })),
     ])
 }
 

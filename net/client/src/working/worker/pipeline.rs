@@ -7,7 +7,7 @@ use proto::pools::InboxAction;
 
 use super::{AsyncWorker, DeferredJob, Ending, Job, JobGuard, Outcome, Worker};
 use crate::error::{ClientError, SendError};
-use crate::working::actions::{Goal, Signals, WorkerAction};
+use crate::working::actions::{Commit, Goal, Signals, WorkerAction};
 
 /// A callback for the ending of a job that was given to `finish_behind`.
 pub(super) type OnEnd<'a> = &'a (dyn Fn(&Job, &Ending) + Sync);
@@ -35,6 +35,7 @@ impl AsyncWorker {
     pub async fn finish_behind(&mut self, job: &Job, outcome: Outcome, on_end: OnEnd<'_>) -> Result<(), SendError> {
         self.check_own(job)?;
         if self.session.step(|session, now| session.on_returned(now, job)) {
+            self.await_turn(job, if outcome.is_empty() { Commit::Done } else { Commit::Result }, on_end).await?;
             let result = if outcome.is_empty() { None } else { self.start_result(job, &outcome).await };
             if outcome.is_empty() || result.is_some() {
                 let result_bytes = if result.is_some() { Some(outcome.result_bytes()) } else { None };
@@ -43,6 +44,7 @@ impl AsyncWorker {
                 return self.pursue_confirming(Goal::Space, on_end).await.map(drop);
             }
         }
+        self.await_turn(job, Commit::Direct, on_end).await?;
         let ending = Box::pin(self.finish(job, outcome)).await?;
         on_end(job, &ending);
         Ok(())
@@ -56,6 +58,14 @@ impl AsyncWorker {
         self.session.step(|session, _| session.abandon_deferred());
         _ = self.pursue(Goal::Settle).await;
         Err(error)
+    }
+
+    /// Waits for the deferred jobs that this one must not overtake.
+    async fn await_turn(&mut self, job: &Job, commit: Commit, on_end: OnEnd<'_>) -> Result<(), SendError> {
+        if job.order_key().is_some() && self.session.step(|session, _| session.must_drain(job, commit)) {
+            Box::pin(self.pursue_confirming(Goal::Drain, on_end)).await?;
+        }
+        Ok(())
     }
 
     /// Runs the session until it reaches a goal that confirms no deferred job.

@@ -104,6 +104,9 @@ impl AsyncWorker {
             self.retry.wait(self.runtime, &self.pool.name, &why).await;
         };
         self.retry.on_success(&self.pool.name);
+        if ending == Ending::Superseded {
+            self.session.step(|session, _| session.on_superseded(job));
+        }
         let has_only_outputs = ending == Ending::Done && matches!(outcome.body, ResultBody::Nothing);
         self.end(job, if has_only_outputs { JobEnd::Done } else { JobEnd::Sent }).await?;
         Ok(Some(ending))

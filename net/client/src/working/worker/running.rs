@@ -168,6 +168,9 @@ impl AsyncWorker {
         let count = leased.len();
         let mut images = Vec::new();
         for mut job in leased {
+            if job.order_key().is_some() && self.session.step(|session, _| session.skips(&job)) {
+                continue;
+            }
             let mut bytes = Vec::new();
             match self.read_to_memory(&mut job, &mut bytes).await? {
                 Some(ending) => on_end(&job, &ending),

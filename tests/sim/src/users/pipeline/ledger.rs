@@ -3,6 +3,8 @@
 //! - It finishes an image only if the function has returned without a result, and names the image that it saw.
 //! - It reports a job as done only once the cluster has confirmed that.
 //! - It charges no image that the function has not seen.
+//! - In an ordered pool, the function gets an image that was leased ahead only right after the one before it. It is
+//!   told when it does not continue from the key's previous image.
 //! - It renews each lease in time, and holds none once it has stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +13,7 @@ use std::time::Duration;
 use heliograph::working::PoolRequest;
 use heliograph::{Job, LeaseGrant};
 use proto::ids::InboxSeq;
+use proto::key_order::KeyTurn;
 use proto::lease_batches::lease_ids;
 use proto::pools::{GiveBackKind, InboxAction};
 use proto::time::Timestamp;
@@ -21,6 +24,10 @@ pub(super) struct WorkerChecks {
     leases: BTreeMap<u64, ObservedLease>,
     done: BTreeSet<InboxSeq>,
     committed: BTreeSet<InboxSeq>,
+    /// What the latest lease of each place has said.
+    turns: BTreeMap<InboxSeq, KeyTurn>,
+    /// The images of each key that the function has got in a row without a failure.
+    called: BTreeMap<String, Vec<InboxSeq>>,
 }
 
 #[derive(Debug)]
@@ -34,6 +41,23 @@ impl WorkerChecks {
     pub fn on_tried(&mut self, job: &Job) {
         for lease in self.leases.values_mut() {
             lease.is_tried |= lease.place == job.head.seq;
+        }
+    }
+
+    pub fn on_called(&mut self, job: &Job) {
+        let Some(key) = job.order_key() else { return };
+        let place = job.head.seq;
+        let called = self.called.entry(key.to_owned()).or_default();
+        let follows = called.last().is_some_and(|last| *last < place);
+        assert!(follows || job.begins_key, "place {place} continues after {called:?}");
+        let was_ahead = self.turns.get(&place).is_some_and(|turn| turn.is_ahead);
+        assert!(follows || !was_ahead, "place {place} runs out of turn, after {called:?}");
+        called.push(place);
+    }
+
+    pub fn on_unfinished(&mut self, job: &Job) {
+        if let Some(key) = job.order_key() {
+            self.called.remove(key);
         }
     }
 
@@ -67,6 +91,7 @@ impl WorkerChecks {
 
     pub fn on_answer(&mut self, now: Timestamp, request: &PoolRequest, taken: Option<&LeaseGrant>) {
         for leased in taken.iter().flat_map(|taken| &taken.images) {
+            self.turns.extend(leased.image.turn.clone().map(|turn| (leased.image.seq, *turn)));
             self.leases.insert(leased.lease, ObservedLease { place: leased.image.seq, renewed: now, is_tried: false });
         }
         if let (InboxAction::Done { places }, Some(_)) = (&request.action, taken) {

@@ -9,8 +9,8 @@ use heliograph::administering::session::Rpc;
 use heliograph::connecting::actions::Routing;
 use heliograph::limits::RENEWAL_POLL_INTERVAL;
 use heliograph::working::{
-    Goal, JobActivity, JobEnd, JobPermit, PoolId, PoolRequest, PrefetchAction, RetryDecision, Signals, WorkerAction,
-    WorkerMutant, WorkerSession, WorkerStatus,
+    Commit, Goal, JobActivity, JobEnd, JobPermit, PoolId, PoolRequest, PrefetchAction, RetryDecision, Signals,
+    WorkerAction, WorkerMutant, WorkerSession, WorkerStatus,
 };
 use heliograph::{Batching, ClientError, Ending, Job, LeaseGrant, SendError};
 use proto::history::ERASED_TYPE;
@@ -47,6 +47,7 @@ pub fn with_worker_mutant<T>(mutant: WorkerMutant, runs: impl FnOnce() -> T) -> 
 
 /// A simulated worker around the real `WorkerSession`.
 pub(super) struct SimWorker {
+    number: usize,
     pool: usize,
     callers: [SimCaller; 3],
     sender: SenderUser,
@@ -58,6 +59,7 @@ pub(super) struct SimWorker {
 #[derive(Default)]
 struct WorkerProcess {
     session: WorkerSession,
+    id: u64,
     checks: WorkerChecks,
     batch: u32,
     failing_percent: u64,
@@ -71,6 +73,8 @@ struct WorkerProcess {
     jobs: Vec<Job>,
     deferred: VecDeque<(Job, Option<u64>)>, // with the content of its result
     sent: BTreeMap<u64, Result<(), Refusal>>,
+    /// Whether the first job has a result, while it waits for the deferred ones.
+    has_result: Option<bool>,
 }
 
 impl WorkerProcess {
@@ -106,10 +110,10 @@ enum PendingCall {
 }
 
 impl SimWorker {
-    pub fn new(world: &mut World, pool: usize) -> SimWorker {
+    pub fn new(world: &mut World, number: usize, pool: usize) -> SimWorker {
         let callers = [(); 3].map(|()| SimCaller::with_deadline(world, Some(DEADLINE)));
         let sender = SenderUser::new(world, "worker", Routing::Any);
-        SimWorker { pool, callers, sender, now: Timestamp::ZERO, process: WorkerProcess::default() }
+        SimWorker { number, pool, callers, sender, now: Timestamp::ZERO, process: WorkerProcess::default() }
     }
 
     pub fn stage(&self) -> WorkerStage {
@@ -163,9 +167,14 @@ impl SimWorker {
             }
             WorkerStage::Admitting => self.admit(world, common),
             WorkerStage::Reading => {
+                process.jobs.retain(|job| !process.session.skips(job));
+                if process.jobs.is_empty() {
+                    return self.next_call();
+                }
                 process.session.on_admission(self.now, &process.jobs, true);
                 for job in &process.jobs {
                     process.checks.on_tried(job);
+                    process.checks.on_called(job);
                 }
                 let is_slow = !common.is_ending && common.random.chance(15);
                 let time_ms = common.random.within(0, if is_slow { ATTEMPT_MS * 4 / 3 } else { 30 });
@@ -196,14 +205,16 @@ impl SimWorker {
             return;
         }
         let random = &mut common.random;
-        let status = WorkerStatus::named(format!("worker-{}", self.pool));
+        let status = WorkerStatus::named(format!("worker-{}", self.number));
         let id = PoolId { cluster: ClusterId::UNKNOWN, inbox };
-        let mut session = WorkerSession::new(POOLS[self.pool], id, status, random.draw());
+        let seed = random.draw();
+        let mut session = WorkerSession::new(POOLS[self.pool], id, status, seed);
         session.plant(PLANTED.get());
         session.limit_prefetch(*random.pick(&[0, 2, 4, 64]));
         session.on_attempt_time(Duration::from_millis(ATTEMPT_MS));
         self.process = WorkerProcess {
             session,
+            id: seed,
             batch: *random.pick(&[1, 1, 3]),
             failing_percent: *random.pick(&[0, 10, 20, 100]),
             stops_at: self.now + Duration::from_millis(random.within(100, 6000)),
@@ -243,6 +254,9 @@ impl SimWorker {
                 process.jobs = jobs;
                 process.stage = WorkerStage::Admitting;
             }
+            WorkerAction::Return(_) if process.has_result.is_some() => {
+                process.stage = WorkerStage::WorkingUntil(self.now)
+            }
             WorkerAction::Return(_) => {
                 assert!(is_stopped, "a worker ends, although nobody has stopped it");
                 process.checks.check_settled();
@@ -280,18 +294,30 @@ impl SimWorker {
         let process = &mut self.process;
         let Some(job) = process.jobs.first().cloned() else { return self.next_call() };
         let may_defer = process.session.on_returned(self.now, &job);
-        if !common.is_ending && common.random.chance(process.failing_percent) {
+        if process.has_result.is_none() && !common.is_ending && common.random.chance(process.failing_percent) {
             match common.random.within(0, 16) {
                 0 => process.stage = WorkerStage::Absent,
                 1..=4 if process.jobs.len() > 1 => {
+                    process.jobs.iter().for_each(|job| process.checks.on_unfinished(job));
                     let requests = process.session.on_call_failed(&std::mem::take(&mut process.jobs));
                     return self.ask(PROGRAM, requests);
                 }
                 5 => self.end(&job, JobEnd::Fault(GiveBackKind::Reject, "never".to_owned())),
                 _ => self.end(&job, JobEnd::Fault(GiveBackKind::Retry, "no".to_owned())),
             }
-        } else if self.pool == 0 && common.pools[1].0 > 0 && common.random.chance(60) {
-            let content = common.send_result(world, &mut self.sender, job.head.seq);
+            self.process.jobs.remove(0);
+            return;
+        }
+        let draw = || self.pool == 0 && common.pools[1].0 > 0 && common.random.chance(60);
+        let has_result = process.has_result.take().unwrap_or_else(draw);
+        if process.session.must_drain(&job, if has_result { Commit::Result } else { Commit::Done }) {
+            process.has_result = Some(has_result);
+            process.session.pursue(self.now, Goal::Drain);
+            process.stage = WorkerStage::Polling;
+            return;
+        }
+        if has_result {
+            let content = common.send_result(world, &mut self.sender, job.head.seq, process.id);
             if !may_defer {
                 process.stage = WorkerStage::Sending(content);
                 return;
@@ -333,6 +359,9 @@ impl SimWorker {
             JobEnd::Sent | JobEnd::Gone => self.process.checks.on_gone(job.head.seq),
             JobEnd::Fault(..) => self.process.checks.on_tried(job),
             JobEnd::Done | JobEnd::Untouched => {}
+        }
+        if !matches!(end, JobEnd::Done | JobEnd::Sent) {
+            self.process.checks.on_unfinished(job);
         }
         let requests = self.process.session.on_end(self.now, job, end);
         self.ask(PROGRAM, requests);

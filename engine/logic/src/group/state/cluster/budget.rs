@@ -13,6 +13,8 @@ const IMAGE_COST: u64 = 64;
 // In each inbox, a waiting image counts 8 bytes, and a retained one 20.
 const PLACE_COST: u64 = 8;
 const RETAINED_COST: u64 = 20;
+/// For an image in an ordered pool, beside its place.
+const ORDERED_COST: u64 = 112;
 const CHUNK_COST: u64 = 44;
 const SESSION_COST: u64 = 64;
 const DECISION_COST: u64 = 32;
@@ -26,6 +28,8 @@ pub(crate) struct ItemCounts {
     pub image_bytes: u64,
     pub places: u64,
     pub retained: u64,
+    /// Images of ordered pools.
+    pub ordered: u64,
     /// Images of pools that a worker has had.
     pub attempted: u64,
     /// All other items, which cost `ITEM_COST_BYTES` each.
@@ -43,6 +47,7 @@ impl ItemCounts {
         memory.image_bytes = self.images * IMAGE_COST
             + self.places * PLACE_COST
             + self.retained * RETAINED_COST
+            + self.ordered * ORDERED_COST
             + self.image_bytes / CHUNK_BYTES_MAX as u64 * CHUNK_COST
             + (self.attempted + self.items) * ITEM_COST_BYTES;
         memory

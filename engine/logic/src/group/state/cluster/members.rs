@@ -400,6 +400,7 @@ mod tests {
                     input: None,
                     routed: None,
                     output: None,
+                    worker: 0,
                 }),
             );
         }

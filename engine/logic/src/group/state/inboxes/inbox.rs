@@ -21,6 +21,8 @@ pub(crate) struct StoredInbox {
     pub images: u64,            // waiting images
     pub bytes: u64,             // bytes of the waiting images
     pub seal: Option<Box<str>>, // the public key for which its images are sealed
+    /// See `PoolOrder::by`. Set only for an ordered pool.
+    pub order_by: Option<Box<str>>,
     pub extra: Option<Box<InboxExtras>>,
 }
 
@@ -77,15 +79,17 @@ impl StoredInbox {
     }
 
     pub(super) fn into_item(self, inbox: InboxId) -> InboxItem {
-        let StoredInbox { name, acked, acked_record, last, images: _, bytes, seal, extra } = self;
+        let StoredInbox { name, acked, acked_record, last, images: _, bytes, seal, order_by, extra } = self;
+        let order_by = order_by.map(String::from).unwrap_or_default();
         let seal = seal.map(String::from).unwrap_or_default();
-        InboxItem { inbox, name, acked, acked_record, seal, extra: extra.map(|extra| *extra), last, bytes }
+        InboxItem { inbox, name, acked, acked_record, seal, extra: extra.map(|extra| *extra), last, bytes, order_by }
     }
 
     /// Restores an inbox from a snapshot. Its images are counted as their places are restored.
     pub(super) fn from_item(item: InboxItem) -> StoredInbox {
-        let InboxItem { inbox: _, name, acked, acked_record, seal, extra, last, bytes } = item;
+        let InboxItem { inbox: _, name, acked, acked_record, seal, extra, last, bytes, order_by } = item;
+        let order_by = if order_by.is_empty() { None } else { Some(order_by.into()) };
         let seal = if seal.is_empty() { None } else { Some(seal.into()) };
-        StoredInbox { name, acked, acked_record, last, images: 0, bytes, seal, extra: extra.map(Box::new) }
+        StoredInbox { name, acked, acked_record, last, images: 0, bytes, seal, order_by, extra: extra.map(Box::new) }
     }
 }

@@ -37,7 +37,7 @@ pub struct InboxTable {
     deleted: RecentDeletions,
     // Indexes.
     names: BTreeMap<Arc<str>, InboxId>,
-    pools: Arc<BTreeSet<Arc<str>>>,
+    pools: Arc<BTreeMap<Arc<str>, bool>>,
     sealed: Arc<BTreeSet<Arc<str>>>,
     deleting: BTreeSet<InboxId>, // those whose rules delete images
     postponing: BTreeSet<InboxId>,
@@ -115,8 +115,13 @@ impl InboxTable {
         self.get(inbox).is_some_and(StoredInbox::is_pool)
     }
 
-    /// The names of all pools.
-    pub fn pools(&self) -> &Arc<BTreeSet<Arc<str>>> {
+    /// What a pool is ordered by; `None` for any other inbox.
+    pub fn order_of(&self, inbox: InboxId) -> Option<&str> {
+        self.get(inbox)?.order_by.as_deref()
+    }
+
+    /// The names of all pools, each with whether it is ordered by a key.
+    pub fn pools(&self) -> &Arc<BTreeMap<Arc<str>, bool>> {
         &self.pools
     }
 
@@ -231,6 +236,14 @@ impl InboxTable {
         extra.rules = extra.rules.changed_by(change);
         self.correct_postponed(id, change);
         self.index_rules(id);
+    }
+
+    /// Orders a pool that has had no image, or is ordered that way already. An empty `order_by` changes nothing.
+    pub(crate) fn set_order(&mut self, id: InboxId, order_by: &str) {
+        if !order_by.is_empty() {
+            self.inbox_mut(id).order_by = Some(order_by.into());
+            self.index_rules(id);
+        }
     }
 
     pub(crate) fn set_retention(&mut self, id: InboxId, retention: Option<Retention>, now: LogTime) {
@@ -405,8 +418,8 @@ impl InboxTable {
     /// Adds an inbox to the indexes that its kind and its rules call for.
     fn index_rules(&mut self, id: InboxId) {
         let inbox = &self.all[&id];
-        if inbox.is_pool() && !self.pools.contains(&inbox.name) {
-            Arc::make_mut(&mut self.pools).insert(inbox.name.clone());
+        if inbox.is_pool() && self.pools.get(&inbox.name) != Some(&inbox.order_by.is_some()) {
+            Arc::make_mut(&mut self.pools).insert(inbox.name.clone(), inbox.order_by.is_some());
         }
         if inbox.rules().deletes() {
             self.deleting.insert(id);

@@ -44,7 +44,7 @@ impl PoolFixture {
     }
 
     fn configure(&mut self, rules: Rules) {
-        self.change(InboxAction::Configure { is_pool: false, rules, seal: String::new() });
+        self.change(InboxAction::Configure { is_pool: false, rules, seal: String::new(), order_by: String::new() });
     }
 
     fn left_after(&mut self, ms: u64) -> u64 {

@@ -21,6 +21,7 @@ impl State {
     pub fn freeze(&mut self) {
         assert!(self.frozen.is_none(), "one snapshot at a time");
         self.leases.freeze();
+        self.key_queues.freeze();
         self.deduplication.freeze();
         self.audit_trail.freeze();
         let tables = FrozenTables {
@@ -55,6 +56,7 @@ impl State {
         self.frozen = None;
         self.inboxes.thaw();
         self.leases.thaw();
+        self.key_queues.thaw();
         self.deduplication.thaw();
         self.audit_trail.thaw();
         self.history.thaw();
@@ -74,6 +76,8 @@ impl State {
     pub fn snapshot_bytes(&self) -> u64 {
         let items = 1 + self.inboxes.len() + self.leases.all().len() as u64 + self.deduplication.len();
         let items = items + self.audit_trail.len() + self.history.finishers() + self.leases.remembered_outputs();
+        let order_keys = self.key_queues.busy_keys() + self.key_queues.index().idle_keys() as u64;
+        let items = items + (order_keys + self.key_queues.images()) / 4; // These items are small.
         if !ApplyRule::PagedSnapshots.applies_in(self.enabled()) {
             return SNAPSHOT_ITEM_BYTES * (items + self.sessions.len() + self.images.len());
         }
@@ -197,6 +201,12 @@ impl State {
             // Another cursor would add an empty piece, and so change the digests of old states.
             SnapshotCursor::Dispatched if let Some(outputs) = self.leases.take_frozen_outputs() => {
                 piece.outputs = outputs
+            }
+            SnapshotCursor::Dispatched if let Some(keys) = self.key_queues.take_frozen_keys() => {
+                piece.order_keys = keys
+            }
+            SnapshotCursor::Dispatched if let Some(places) = self.key_queues.take_frozen_places() => {
+                piece.ordered_places = places
             }
             SnapshotCursor::Dispatched => frozen.cursor = SnapshotCursor::Spent,
             SnapshotCursor::Spent if let Some(spent) = self.leases.take_frozen_spent() => piece.spent = spent,

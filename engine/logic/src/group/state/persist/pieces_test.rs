@@ -159,6 +159,7 @@ impl RecordGenerator {
             input: None,
             routed: None,
             output: None,
+            worker: 0,
         }));
         if self.noise.below(30) == 0 {
             let image = ImageId { session, sequence };

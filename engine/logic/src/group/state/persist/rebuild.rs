@@ -11,8 +11,8 @@ use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, SessionId};
 use proto::key_restrictions::KeyRestrictions;
 use proto::postponed_limits::ALL_INBOXES;
 use proto::snapshot::{
-    AttemptedItem, ImageItem, InboxItem, OutputItem, SessionItem, SnapshotHead, SnapshotPiece, SpentLeaseItem,
-    UndeliveredItem,
+    AttemptedItem, ImageItem, InboxItem, OrderKeyItem, OrderedPlaceItem, OutputItem, SessionItem, SnapshotHead,
+    SnapshotPiece, SpentLeaseItem, UndeliveredItem,
 };
 use proto::time::{LogTime, WallTime};
 
@@ -27,6 +27,7 @@ use crate::group::state::history::Archives;
 use crate::group::state::images::{Descriptions, ImageEntry, ReceiverInboxes};
 use crate::group::state::routing::LinkTable;
 use crate::group::state::shared::{Amount, ApplyRule, HolderList};
+use crate::group::state::transactions::key_order;
 use crate::io::limits::{GONE_AFTER_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 
 /// Why pieces are not a valid snapshot.
@@ -116,6 +117,8 @@ impl StateBuilder {
         piece.images.into_iter().try_for_each(|item| self.add_image(item))?;
         piece.attempted.into_iter().try_for_each(|item| self.add_dispatched(item))?;
         piece.outputs.into_iter().try_for_each(|item| self.add_output(item))?;
+        piece.order_keys.into_iter().try_for_each(|item| self.add_order_key(item))?;
+        piece.ordered_places.into_iter().try_for_each(|item| self.add_ordered_place(item))?;
         piece.spent.into_iter().try_for_each(|item| self.add_spent(item))?;
         for item in piece.dedup_records {
             self.state.deduplication.insert(item);
@@ -136,6 +139,13 @@ impl StateBuilder {
             paged.finish(&mut self.state).ok_or(BadSnapshot::Pages)?;
         } else if let Some((record, _)) = self.dispatched.keys().next() {
             return Err(BadSnapshot::Missing { list: "record", found: record.0 });
+        }
+        let inboxes = &self.state.inboxes;
+        let ordered = inboxes.from(InboxId(0)).filter(|(_, inbox)| inbox.order_by.is_some());
+        let places =
+            ordered.flat_map(|(id, _)| inboxes.places_after(id, InboxSeq(0)).map(move |(place, _)| (id, place)));
+        if !places.eq(self.state.key_queues.places()) {
+            return Err(BadSnapshot::Missing { list: "key of an image", found: self.state.key_queues.images() });
         }
         Ok(State { applied: self.upto, ..self.state })
     }
@@ -262,6 +272,18 @@ impl StateBuilder {
         self.state.leases.restore_output(item).ok_or(BadSnapshot::Value { list: "output", found: item.place.0 })
     }
 
+    fn add_order_key(&mut self, item: OrderKeyItem) -> Result<(), BadSnapshot> {
+        self.state.key_queues.restore_key(item).ok_or(BadSnapshot::Value { list: "order key", found: item.key })
+    }
+
+    fn add_ordered_place(&mut self, item: OrderedPlaceItem) -> Result<(), BadSnapshot> {
+        let stage = key_order::stage_in_key(&self.state, (item.inbox, item.place));
+        self.state
+            .key_queues
+            .restore_place(item, stage)
+            .ok_or(BadSnapshot::Value { list: "place", found: item.place.0 })
+    }
+
     fn add_event(&mut self, event: AuditEvent) -> Result<(), BadSnapshot> {
         self.check_ascending(
             "event",
@@ -344,6 +366,7 @@ pub(crate) fn debug_dump(state: &State) -> String {
         images,
         inboxes,
         leases,
+        key_queues,
         history,
         routes,
         links,
@@ -363,7 +386,7 @@ pub(crate) fn debug_dump(state: &State) -> String {
     let inboxes = inboxes.without_deleted();
     let wall_time = if history.default_retention().is_zero() { None } else { Some(state.wall_time) };
     format!(
-        "{settings:?} {keys:?} {sessions:?} {images:?} {inboxes:?} {leases:?} {history:?} {routes:?} {links:?} \
-         {audit_trail:?} {log_time:?} {wall_time:?} {applied:?}"
+        "{settings:?} {keys:?} {sessions:?} {images:?} {inboxes:?} {leases:?} {key_queues:?} {history:?} {routes:?} \
+         {links:?} {audit_trail:?} {log_time:?} {wall_time:?} {applied:?}"
     )
 }

@@ -21,7 +21,7 @@
 mod attempts;
 mod outputs;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 
 use proto::ids::{InboxId, InboxSeq, LogIndex};
@@ -50,6 +50,8 @@ pub struct LeaseTable {
     lapsed: BTreeSet<(LeaseKey, InboxSeq)>,
     deadlines: BTreeSet<(LogTime, InboxPlace)>, // of the leased ones
     spent_times: BTreeSet<(LogTime, LeaseKey)>,
+    /// Images that the present record has changed without leasing them. Empty between records.
+    unleased: VecDeque<InboxPlace>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -205,6 +207,18 @@ impl LeaseTable {
         Some(old.record)
     }
 
+    /// Takes one of the images that the present record has changed without leasing them.
+    pub(crate) fn take_unleased(&mut self) -> Option<InboxPlace> {
+        self.unleased.pop_front()
+    }
+
+    /// Ignores from now on what the worker of an expired lease says about an image.
+    pub(crate) fn forget_lapsed(&mut self, place: InboxPlace) {
+        if let Some(out) = self.get(place).filter(|out| out.lapsed != 0) {
+            self.set(AttemptedItem { lapsed: 0, ..out.clone() });
+        }
+    }
+
     /// Forgets spent leases whose time is over. This runs as part of other records, so it needs none of its own.
     pub(crate) fn forget_spent(&mut self, now: LogTime) {
         for _ in 0..PLACES_MAX {
@@ -250,6 +264,7 @@ impl LeaseTable {
             return None;
         }
         self.set(out);
+        self.unleased.clear();
         Some(())
     }
 
@@ -287,6 +302,9 @@ impl LeaseTable {
         } else if new.work.stage == PoolStage::Leased {
             assert!(self.held.insert((inbox, lease), place).is_none(), "a lease holds one image: {new:?}");
             self.deadlines.insert((until, (inbox, place)));
+        }
+        if new.work.stage != PoolStage::Leased {
+            self.unleased.push_back((inbox, place));
         }
         if new.lapsed != 0 {
             self.lapsed.insert(((inbox, new.lapsed), place));

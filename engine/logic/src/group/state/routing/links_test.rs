@@ -74,6 +74,7 @@ impl LinkFixture {
             input: None,
             routed: None,
             output: None,
+            worker: 0,
         }))
     }
 }

@@ -46,7 +46,15 @@ impl UploadFixture {
             is_new: false,
         });
         feed.state.cluster.pretend_enabled(version);
-        feed.change(InboxId(0), InboxAction::Configure { is_pool: true, rules: Rules::default(), seal: String::new() });
+        feed.change(
+            InboxId(0),
+            InboxAction::Configure {
+                is_pool: true,
+                rules: Rules::default(),
+                seal: String::new(),
+                order_by: String::new(),
+            },
+        );
         feed
     }
 
@@ -95,6 +103,7 @@ impl UploadFixture {
             input: None,
             routed: None,
             output: None,
+            worker: 0,
         }));
         assert_eq!(self.state.sessions().next_of(session), Some(Sequence(2)), "it is decided");
         outcome.accepted().is_some()
@@ -223,7 +232,10 @@ fn image_that_was_deleted_unreceived_is_accepted_again() {
     for version in [Version(8), Version(9)] {
         let mut feed = UploadFixture::pool_at(version);
         let rules = Rules { keep_ms: Some(1000), ..Rules::default() };
-        feed.change(InboxId(0), InboxAction::Configure { is_pool: true, rules, seal: String::new() });
+        feed.change(
+            InboxId(0),
+            InboxAction::Configure { is_pool: true, rules, seal: String::new(), order_by: String::new() },
+        );
         assert!(feed.put("camera", "dropped", 1) && feed.put("camera", "expired", 1));
         feed.change(InboxId(2), InboxAction::Discard { places: vec![InboxSeq(1)], is_received: false, lease: 0 });
         feed.now_ms = 1000;

@@ -14,6 +14,7 @@ use proto::record::Ready;
 use proto::refusal::Refusal;
 use proto::snapshot::{ImageItem, SessionItem};
 
+use super::key_order;
 use crate::group::state::State;
 use crate::group::state::images::row::modified_of;
 use crate::group::state::images::{ImageEntry, ReceiverInboxes};
@@ -124,6 +125,9 @@ impl State {
         let Ok((source, mut inboxes)) = self.check_forward(forward) else { return ApplyOutcome::Ignored };
         let receivers = ReceiverInboxes::new(&inboxes);
         inboxes.retain(|inbox| self.inboxes.at(*inbox).is_queue());
+        let keys: Option<Vec<u64>> =
+            inboxes.iter().map(|&inbox| key_order::order_key_of_forward(self, forward, inbox)).collect();
+        let Some(keys) = keys else { return ApplyOutcome::Ignored };
         let original = self.images.at(source);
         let entry = ImageEntry {
             id: ImageId { session: forward.session, sequence },
@@ -140,8 +144,8 @@ impl State {
         };
         self.sessions.decide_forward(index, entry.id, entry.fingerprint, self.log_time);
         self.images.insert_sharing(index, &entry);
-        for &inbox in &inboxes {
-            self.inboxes.push(inbox, index, entry.fingerprint.length);
+        for (&inbox, key) in inboxes.iter().zip(keys) {
+            key_order::enqueue(self, inbox, index, entry.fingerprint.length, key);
         }
         ApplyOutcome::Ready(inboxes)
     }
@@ -172,6 +176,10 @@ impl State {
     fn refusal_of(&self, record: &Ready, input: Option<LogIndex>, upload: Option<&EtagUpload<'_>>) -> Option<Refusal> {
         let is_input_gone = record.input.is_some() && input.is_none_or(|input| self.images.is_erased(input));
         if is_input_gone && !Mutant::SecondResult.is_planted() {
+            return Some(Refusal::NotWaiting);
+        }
+        let worked_on = record.input.or(record.output.as_ref().map(|output| output.input));
+        if worked_on.is_some_and(|place| !key_order::is_in_turn(self, place, record.worker)) {
             return Some(Refusal::NotWaiting);
         }
         if record.reuses_input()
@@ -240,10 +248,13 @@ impl State {
         if let Some(routed) = &record.routed {
             self.routes.count(routed, &self.links.shown_sender(&image.sender), context.wall_time);
         }
-        self.images.insert(index, image, &record.description);
         for &inbox in &queues {
-            self.inboxes.push(inbox, index, record.fingerprint.length);
+            // An image that is passed on without an origin is shown with that of its bytes.
+            let first_sender = if owner == index { image.sender.clone() } else { self.images.at(owner).sender.clone() };
+            let key = self.order_key_in(inbox, &first_sender, &record.description);
+            key_order::enqueue(self, inbox, index, record.fingerprint.length, key);
         }
+        self.images.insert(index, image, &record.description);
         queues
     }
 

@@ -5,6 +5,7 @@
 
 use proto::cluster_change::ClusterSettings;
 use proto::ids::{InboxId, LogIndex};
+use proto::key_order::ORDER_BY_ORIGIN;
 use proto::links::{self, LinkAction, LinkChange, OUTBOXES};
 use proto::pools::{InboxChanged, PLACES_MAX, POOLS_MAX};
 use proto::postponed_limits::{ALL_INBOXES, Postponement};
@@ -35,6 +36,9 @@ impl State {
         let is_route = self.routes.contains(name);
         if is_route && self.inboxes.id_of(name).is_none() {
             return Err(Rejection::new(Refusal::BadRequest, self.no_inbox_text(name)));
+        }
+        if let Some(order_by) = self.inboxes.id_of(name).and_then(|inbox| self.inboxes.order_of(inbox)) {
+            check_readable(name, order_by, seal)?;
         }
         if !seal.is_empty()
             && let Some(route) = (if is_route { Some(name) } else { self.routes.route_to(|target| target == name) })
@@ -71,6 +75,27 @@ impl State {
         Err(Rejection::new(Refusal::BadRequest, text))
     }
 
+    /// Whether the inbox of this name, known or new, can be ordered by that, and have these rules.
+    pub(super) fn check_order(
+        &self,
+        name: &str,
+        is_pool: bool,
+        rules: &Rules,
+        seal: &str,
+        order_by: &str,
+    ) -> Result<(), Rejection> {
+        let wanted = if order_by.is_empty() { None } else { Some(order_by) };
+        let order = match self.inboxes.id_of(name) {
+            Some(inbox) => self.inboxes.order_of(inbox),
+            None if is_pool => wanted,
+            None => None,
+        };
+        if wanted.is_some() && wanted != order || rules.is_stopping_keys() && order.is_none() {
+            return Err(Rejection::new(Refusal::BadRequest, remedies::other_order(name, order)));
+        }
+        order.map_or(Ok(()), |order_by| check_readable(name, order_by, seal))
+    }
+
     /// Applies `RecordBody::Register`.
     pub(crate) fn register(&mut self, index: LogIndex, name: &str, seal: &str) -> ApplyOutcome {
         match self.check_registration(name, seal) {
@@ -81,6 +106,9 @@ impl State {
 
     pub(super) fn configure(&mut self, inbox: InboxId, is_pool: bool, change: Rules) {
         self.inboxes.configure(inbox, is_pool, change, self.log_time);
+        if change.stops_key == Some(false) {
+            self.key_queues.set_failed_aside(inbox, self.log_time);
+        }
         self.schedule_trim(inbox);
     }
 
@@ -192,4 +220,16 @@ impl State {
         // A default that was added counts towards the limits.
         route.check().map_err(|error| Rejection::new(Refusal::BadRequest, error.to_string()))
     }
+}
+
+/// Whether the nodes can read what a pool is ordered by, if it gets this public key.
+fn check_readable(name: &str, order_by: &str, seal: &str) -> Result<(), Rejection> {
+    if seal.is_empty() || order_by == ORDER_BY_ORIGIN {
+        return Ok(());
+    }
+    let text = format!(
+        "{name:?} cannot be both sealed and ordered by the label {order_by}, since no node can read the labels of a \
+         sealed image: order it by {ORDER_BY_ORIGIN}"
+    );
+    Err(Rejection::new(Refusal::BadRequest, text))
 }

@@ -14,6 +14,7 @@ use proto::limits::LOST_RECORDS_MAX;
 use proto::record::{HolderCopies, RecordBody};
 use proto::ring::Member;
 
+use super::key_order;
 use crate::group::state::State;
 use crate::group::state::cluster::Deficit;
 use crate::group::state::images::{ImageEntry, ReceiverInboxes};
@@ -267,7 +268,7 @@ impl State {
             .ring()
             .home(receiver)
             .is_some_and(|home| fill_level(self.cluster.capacities(), home.node) > FillLevel::Low);
-        Some(if is_home_filling || self.inboxes.pools().contains(receiver) {
+        Some(if is_home_filling || self.inboxes.pools().contains_key(receiver) {
             entry.id.to_string().into()
         } else {
             receiver.clone()
@@ -374,7 +375,7 @@ impl State {
         if damaged.receivers.as_slice().contains(&inbox) {
             return None;
         }
-        self.inboxes.push(inbox, index, damaged.fingerprint.length);
+        key_order::enqueue(self, inbox, index, damaged.fingerprint.length, 0);
         let notice = ImageEntry {
             receivers: ReceiverInboxes::One(inbox),
             waiting_count: 1,

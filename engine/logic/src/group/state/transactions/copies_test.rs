@@ -40,6 +40,7 @@ fn with_image() -> State {
             input: None,
             routed: None,
             output: None,
+            worker: 0,
         }),
     );
     state

@@ -100,7 +100,10 @@ impl TestCluster {
     }
 
     fn configure(&mut self, name: &str, rules: Rules) {
-        self.work(name, InboxAction::Configure { is_pool: name == "pool", rules, seal: String::new() });
+        self.work(
+            name,
+            InboxAction::Configure { is_pool: name == "pool", rules, seal: String::new(), order_by: String::new() },
+        );
     }
 
     fn session(&mut self, sender: &str) -> SessionId {
@@ -130,6 +133,7 @@ impl TestCluster {
             input: input.map(|place| (self.id("pool"), InboxSeq(place))),
             routed: None,
             output: None,
+            worker: 0,
         }
     }
 
@@ -198,6 +202,7 @@ impl TestCluster {
 
     fn plan(&mut self, sender: &str, name: &str, place: u64, to: &str) -> ForwardRecord {
         ForwardRecord {
+            order_keys: Vec::new(),
             session: self.session(sender),
             source: (self.id(name), InboxSeq(place)),
             previous: InboxSeq(0),

@@ -2,8 +2,9 @@
 //! stages of an image.
 
 // A record changes at most `PLACES_MAX` images, or one request would stall every node. `Done` finishes an image that
-// was leased, even if another worker has it by now, but never a fresh one, which would delete unseen work. Failed and
-// dispatched images count towards the limits like fresh ones, so broken workers cause backpressure.
+// was leased, even if another worker has it by now, unless its pool is ordered. It never finishes a fresh one, which
+// would delete unseen work. Failed and dispatched images count towards the limits like fresh ones, so broken workers
+// cause backpressure.
 
 use std::time::Duration;
 
@@ -19,7 +20,9 @@ use proto::snapshot::FinisherItem;
 use proto::time::{LogTime, millis};
 use proto::workers::{WORKER_NAME_BYTES_MAX, WorkerInfo};
 
+use super::key_order;
 use crate::group::state::inboxes::DeletionReason;
+use crate::group::state::key_queues::{ImageStage, Readiness};
 use crate::group::state::pools::LeaseRequest;
 use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{ApplyOutcome, Freed, InboxPlace};
@@ -46,12 +49,20 @@ impl State {
     pub fn why_cannot_change_inbox(&self, change: &InboxChange) -> Option<Rejection> {
         let name = &change.name;
         match &change.body {
-            InboxAction::Configure { is_pool, rules, seal } => {
+            InboxAction::Configure { is_pool, rules, seal, order_by } => {
                 let has_rules = |()| self.check_rules(name, self.inboxes.id_of(name), *is_pool, rules);
-                self.check_registration(name, seal).and_then(has_rules).err()
+                let has_order = |()| self.check_order(name, *is_pool, rules, seal, order_by);
+                self.check_registration(name, seal).and_then(has_rules).and_then(has_order).err()
             }
             _ if let Err(rejection) = self.check_inbox(name, change.inbox) => Some(rejection),
             InboxAction::EnforceLimits { .. } => None,
+            &InboxAction::Lease { place, .. }
+                if self.key_queues.key_at((change.inbox, place)).is_some()
+                    && key_order::stage_in_key(self, (change.inbox, place))
+                        != ImageStage::Waiting(Readiness::Failed) =>
+            {
+                Some(Rejection::new(Refusal::BadRequest, remedies::out_of_turn(name)))
+            }
             _ => {
                 if self.inboxes.is_pool(change.inbox) {
                     None
@@ -78,12 +89,13 @@ impl State {
         let mut freed = Vec::new();
         let mut changed = InboxChanged { inbox, ..InboxChanged::default() };
         match change.body {
-            InboxAction::Configure { is_pool, rules, ref seal } => {
+            InboxAction::Configure { is_pool, rules, ref seal, ref order_by } => {
                 changed.inbox = self.inboxes.register(index, &change.name, seal);
+                self.inboxes.set_order(changed.inbox, order_by);
                 self.configure(changed.inbox, is_pool, rules);
             }
             InboxAction::Lease { lease, lease_ms, place, done, wait_ms: _ } => {
-                changed.images = self.finish_worked((inbox, done), None, &mut freed).into();
+                changed.images = self.finish_worked((inbox, done), worker, None, &mut freed).into();
                 let reviewer = if place.0 > 0 { by.map(|by| reviewer_name(by, worker)) } else { None };
                 self.lease(
                     &mut changed,
@@ -98,8 +110,13 @@ impl State {
                 );
             }
             InboxAction::Done { ref places } => {
-                changed.images =
-                    places.iter().filter(|&&place| self.finish_worked((inbox, place), by, &mut freed)).count() as u64;
+                let mut places = places.clone();
+                if self.inboxes.order_of(inbox).is_some() {
+                    places.sort_unstable();
+                }
+                for place in places {
+                    changed.images += u64::from(self.finish_worked((inbox, place), worker, by, &mut freed));
+                }
             }
             InboxAction::GiveBack { lease, how, ref reason } => {
                 changed.images = self.give_back(inbox, lease, how, reason, worker);
@@ -129,6 +146,7 @@ impl State {
         if self.leases.remove(place).is_none() {
             return false;
         }
+        self.key_queues.remove(place, true, self.log_time);
         self.receive(place, freed);
         if is_reviewed
             && self.history.is_retained(place.0, place.1)
@@ -163,9 +181,18 @@ impl State {
 
     /// Finishes an image, but only if a worker has seen it. A dispatched one may be unseen: without
     /// `ApplyRule::OnlyNamedImagesLeave`, naming a later image took it out of the queue, too.
-    fn finish_worked(&mut self, place: InboxPlace, by: Option<&Author>, freed: &mut Vec<Freed>) -> bool {
+    fn finish_worked(
+        &mut self,
+        place: InboxPlace,
+        worker: Option<&WorkerInfo>,
+        by: Option<&Author>,
+        freed: &mut Vec<Freed>,
+    ) -> bool {
         if Mutant::DoneTakesFresh.is_planted() && !self.leases.is_dispatched(place) && place.1.0 > 0 {
             return mutants::finish_next_fresh(self, place.0, freed);
+        }
+        if !key_order::is_in_turn(self, place, worker.map_or(0, WorkerInfo::id)) {
+            return false;
         }
         let is_unseen = self.leases.get(place).is_some_and(|out| out.work.is_untried());
         let reviewer = || self.leases.get(place).map(|out| out.reviewer.clone()).unwrap_or_default();
@@ -198,6 +225,9 @@ impl State {
     /// Returns whether the lease has got an image.
     fn begin_lease(&mut self, changed: &mut InboxChanged, lease: LeaseRequest<'_>, named: InboxSeq) -> bool {
         let inbox = changed.inbox;
+        if named.0 == 0 && self.inboxes.order_of(inbox).is_some() {
+            return key_order::lease_by_key(self, inbox, lease);
+        }
         let mut near = lease.worker.and_then(|worker| self.fresh_near(inbox, worker)).unwrap_or_default().into_iter();
         let found = match named.0 {
             0 => self.next_to_lease(inbox, lease.worker, &mut near),
@@ -247,16 +277,23 @@ impl State {
     ) -> Option<InboxSeq> {
         for _ in 0..PLACES_MAX {
             let place = self.due_for(inbox, self.log_time, worker).next().or_else(|| self.next_fresh(inbox, near))?;
-            self.dispatch_fresh((inbox, place));
-            let out = self.leases.at((inbox, place));
-            let is_damaged = self.images.is_damaged(out.record);
-            if !is_damaged && out.work.attempts < self.inboxes.rules_of(inbox).attempts() {
+            if self.dispatch_for_attempt((inbox, place)) {
                 return Some(place);
             }
-            let reason = if is_damaged { Some(DAMAGED_REASON) } else { None };
-            self.leases.fail((inbox, place), reason);
         }
         None
+    }
+
+    /// Dispatches an image. If it cannot have another attempt, marks it as failed and returns false.
+    pub(super) fn dispatch_for_attempt(&mut self, place: InboxPlace) -> bool {
+        self.dispatch_fresh(place);
+        let out = self.leases.at(place);
+        let is_damaged = self.images.is_damaged(out.record);
+        if !is_damaged && out.work.attempts < self.inboxes.rules_of(place.0).attempts() {
+            return true;
+        }
+        self.leases.fail(place, if is_damaged { Some(DAMAGED_REASON) } else { None });
+        false
     }
 
     fn named_to_lease(&mut self, changed: &mut InboxChanged, place: InboxSeq) -> Option<InboxSeq> {

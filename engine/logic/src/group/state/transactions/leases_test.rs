@@ -1,6 +1,6 @@
 //! Tests of leases. `docs/design/queues.md#leases` has the reasons.
 
-use proto::description::Description;
+use proto::description::{Description, Details};
 use proto::ids::{
     ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     Sequence, SessionId,
@@ -43,9 +43,51 @@ impl PoolFixture {
             is_new: false,
         });
         feed.state.cluster.pretend_enabled(Version(8));
-        feed.inbox = feed.change(InboxAction::Configure { is_pool, rules, seal: String::new() }).inbox;
+        feed.inbox =
+            feed.change(InboxAction::Configure { is_pool, rules, seal: String::new(), order_by: String::new() }).inbox;
         feed.apply(RecordBody::OpenSession { sender: "cam".into(), key: 1 });
         feed
+    }
+
+    /// A pool that is ordered by the label `camera`.
+    pub fn ordered(rules: Rules) -> PoolFixture {
+        let mut feed = PoolFixture::of(true, Rules::default());
+        feed.state.cluster.pretend_enabled(Version::ORDERED_POOLS);
+        feed.state.inboxes.set_order(feed.inbox, "camera");
+        feed.change(InboxAction::Configure { is_pool: true, rules, seal: String::new(), order_by: "camera".into() });
+        feed
+    }
+
+    /// Sends an image of the camera that each letter names.
+    pub fn send_keys(&mut self, cameras: &str) {
+        for camera in cameras.chars() {
+            let details = Details::default().with_label("camera", &camera.to_string()).unwrap();
+            self.send_described(Description::new("a.png", details).unwrap());
+        }
+    }
+
+    /// Sends an image of a camera, which node 1 and this one store.
+    pub fn send_key_to(&mut self, camera: char, node: u64) {
+        let details = Details::default().with_label("camera", &camera.to_string()).unwrap();
+        let mut ready = Ready { description: Description::new("a.png", details).unwrap(), ..self.ready(None) };
+        ready.holders[1].address.node = NodeId(node);
+        self.next.sequence.0 += 1;
+        assert!(self.apply(RecordBody::Ready(ready)).accepted().is_some());
+    }
+
+    /// Applies a worker's change.
+    pub fn change_as(&mut self, worker: &WorkerInfo, body: InboxAction) -> Result<InboxChanged, Refusal> {
+        let change = InboxChange { name: "a".into(), inbox: self.inbox, body };
+        match self.apply(RecordBody::ChangeInbox(change, Some(Box::new(worker.clone())))) {
+            ApplyOutcome::Inbox(changed, _) => changed.map_err(|rejection| rejection.refusal),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Lets log time pass, without a record.
+    pub fn pass(&mut self, ms: u64) -> LogTime {
+        self.time_ms += ms;
+        LogTime::from_millis(self.time_ms)
     }
 
     fn pool(images: usize) -> PoolFixture {
@@ -79,6 +121,7 @@ impl PoolFixture {
             input: input.map(|place| (self.inbox, InboxSeq(place))),
             routed: None,
             output: None,
+            worker: 0,
         }
     }
 
@@ -368,7 +411,12 @@ fn unregistering_ends_leases_and_the_new_inbox_refuses_old_requests() {
     feed.lease(1);
     feed.apply(RecordBody::Dropped { inbox: feed.inbox, upto: InboxSeq(u64::MAX), unregister: true });
     assert_eq!((feed.state.leases().first_deadline(), feed.state.counts().2), (None, 0));
-    feed.change(InboxAction::Configure { is_pool: true, rules: Rules::default(), seal: String::new() });
+    feed.change(InboxAction::Configure {
+        is_pool: true,
+        rules: Rules::default(),
+        seal: String::new(),
+        order_by: String::new(),
+    });
     assert_eq!(feed.try_change(InboxAction::Done { places: vec![InboxSeq(1)] }), Err(Refusal::UnknownReceiver));
     feed.snapshot(|_| {});
 }
@@ -459,6 +507,7 @@ fn image_from_before_the_upgrade_counts_its_age_from_the_first_rule() {
         is_pool: false,
         rules: Rules { keep_ms: Some(DAY_MS), ..Rules::default() },
         seal: String::new(),
+        order_by: String::new(),
     };
     feed.apply(RecordBody::ChangeInbox(InboxChange { name: "b".into(), inbox: InboxId(0), body }, None));
     assert_eq!(feed.state.expiry_of(feed.inbox), Some(LogTime::from_millis(feed.time_ms + DAY_MS)));

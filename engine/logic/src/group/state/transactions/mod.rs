@@ -1,4 +1,4 @@
-//! The records that change several parts of the state. Each file calls only those above it in this list, and `views`.
+//! The records that change several parts of the state. They read through `views`.
 //!
 //! | file | decides |
 //! |---|---|
@@ -8,12 +8,14 @@
 //! | `undo` | whether a reviewer's decision can be taken back |
 //! | `history_changes` | deleting and erasing on request |
 //! | `leases` | which image of a pool a worker gets, and when it is finished |
+//! | `key_order` | the same in a pool that is ordered by a key |
 //! | `acceptance` | whether an image, a result or a forward is accepted |
 
 mod acceptance;
 mod configuration;
 mod copies;
 mod history_changes;
+pub(super) mod key_order;
 mod leases;
 mod removal;
 mod undo;

@@ -132,6 +132,7 @@ impl State {
         {
             self.inboxes.remove_erased(place.0, image.fingerprint.length);
         }
+        self.key_queues.remove(place, false, self.log_time);
         self.inboxes.remove(place, |record| self.images.end_wait(record, is_retained, freed));
     }
 

@@ -92,7 +92,8 @@ impl TestCluster {
 
     /// Passes on the first image of the pool.
     fn passing(&mut self, names: &str) -> Intent {
-        let input = Some(PoolPlace { name: "pool".into(), inbox: self.id("pool"), place: InboxSeq(1) }.into());
+        let input =
+            Some(PoolPlace { name: "pool".into(), inbox: self.id("pool"), place: InboxSeq(1), worker: 0 }.into());
         let description = Description::new("checked.png", label("verdict=fail")).unwrap();
         Intent { input, description, reuses_input: true, ..self.intent("worker", names) }
     }
@@ -112,6 +113,7 @@ impl TestCluster {
             input: intent.finishes(),
             output: intent.as_output(),
             routed: addressed.routed,
+            worker: 0,
         })
     }
 
@@ -274,7 +276,15 @@ fn image_without_a_match_or_default_is_refused() {
 fn targets_have_no_seal() {
     let mut cluster = TestCluster::with_route("line", &[("", "a")], "pool");
     assert_eq!([cluster.register("a", "age1x"), cluster.register("b", "age1x")], [Some(Refusal::BadRequest), None]);
-    cluster.work("pool", InboxAction::Configure { is_pool: true, rules: Rules::default(), seal: "age1x".into() });
+    cluster.work(
+        "pool",
+        InboxAction::Configure {
+            is_pool: true,
+            rules: Rules::default(),
+            seal: "age1x".into(),
+            order_by: String::new(),
+        },
+    );
     assert_eq!(NAMES.map(|name| cluster.state.inboxes().seal_of(name)), ["", "age1x", ""]);
     assert_eq!(cluster.change_route(route("line", &[], "b"), false), Some(Refusal::BadRequest));
     let sealed = Intent { seals: 1, ..cluster.intent("cam", "line") };
@@ -582,7 +592,7 @@ fn erased_image_is_not_passed_on() {
 fn image_of_an_ordered_inbox_is_not_passed_on() {
     let mut cluster = TestCluster::new();
     cluster.send(&["a"]);
-    let input = Some(PoolPlace { name: "a".into(), inbox: cluster.id("a"), place: InboxSeq(1) }.into());
+    let input = Some(PoolPlace { name: "a".into(), inbox: cluster.id("a"), place: InboxSeq(1), worker: 0 }.into());
     let intent = Intent { input, ..cluster.passing("b") };
     assert_eq!([cluster.deliver(&intent), cluster.show("a")], ["NotWaiting", "1w"]);
 }

@@ -53,6 +53,11 @@ pub(super) fn decided_by(state: &State, place: InboxPlace, reviewer: &str, proof
     if state.inboxes.is_waiting(place.0, place.1) {
         return refused("the image is not finished; a rejected one is retried instead");
     }
+    if state.inboxes.order_of(place.0).is_some() {
+        return refused(
+            "the pool is ordered by a key, and the image has lost its turn: replay it into the pool instead",
+        );
+    }
     let Some(record) = state.history.record_at(place).filter(|record| !state.images.is_damaged(*record)) else {
         return refused("the pool's history does not have the image: it is deleted, not retained, or undone already");
     };

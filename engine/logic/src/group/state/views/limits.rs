@@ -91,12 +91,15 @@ impl State {
             image_bytes: self.images.bytes(),
             places: self.inboxes.places().len(),
             retained: self.history.images(),
+            ordered: self.key_queues.images(),
             attempted: self.leases.all().len() as u64,
             items: self.inboxes.len()
                 + self.deduplication.len()
                 + self.images.interned_count()
                 + self.history.finishers()
-                + self.leases.remembered_outputs(),
+                + self.leases.remembered_outputs()
+                // Keys without images have a bound of their own.
+                + 2 * self.key_queues.busy_keys(),
         }
     }
 }

@@ -106,6 +106,19 @@ impl StateReader<'_> {
         leases
     }
 
+    /// See `ForwardRecord::order_keys`.
+    pub(crate) fn order_keys_of(&mut self, source: (InboxId, InboxSeq), receivers: &[String]) -> Vec<u64> {
+        let state = self.state;
+        let inboxes = || receivers.iter().map(|name| state.inboxes.id_of(name).unwrap_or_default());
+        if inboxes().all(|inbox| state.inboxes.order_of(inbox).is_none()) {
+            return Vec::new();
+        }
+        let Some(record) = state.source_at(source) else { return Vec::new() };
+        let entry = state.images.at(record);
+        let description = self.description(record, &entry).unwrap_or_default();
+        inboxes().map(|inbox| state.order_key_in(inbox, &entry.sender, &description)).collect()
+    }
+
     /// An image's description. If it is not in memory, adds its record to `missing` and returns `None`.
     pub(super) fn description(&mut self, index: LogIndex, entry: &ImageEntry) -> Option<Description> {
         let record = entry.described;

@@ -3,11 +3,14 @@
 
 use std::borrow::Cow;
 
+use std::sync::Arc;
+
 use proto::checksum::crc64;
 use proto::description::Description;
 use proto::grants::Grant;
 use proto::history::ForwardRecord;
 use proto::ids::{Fingerprint, InboxId, LogIndex, SessionId};
+use proto::key_order::{order_key_hash, order_key_of};
 use proto::limits::RECEIVERS_MAX;
 use proto::links::{inbox_for, is_outbox, is_remote, link_of};
 use proto::peer::Intent;
@@ -45,6 +48,12 @@ impl Recipients<'_> {
 }
 
 impl State {
+    /// The hash of an image's key in an inbox; 0 unless that is an ordered pool.
+    pub(crate) fn order_key_in(&self, inbox: InboxId, sender: &Arc<str>, description: &Description) -> u64 {
+        let Some(order_by) = self.inboxes.order_of(inbox) else { return 0 };
+        order_key_hash(order_key_of(order_by, &self.links.shown_sender(sender), description.details()))
+    }
+
     /// All receivers of an image, or why none gets it.
     pub fn resolve_recipients<'a>(&self, intent: &'a Intent) -> Result<Recipients<'a>, Rejection> {
         self.resolve_recipients_again(intent, None)

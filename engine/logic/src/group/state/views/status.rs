@@ -9,6 +9,7 @@ use proto::grants::Grant;
 use proto::history::{HISTORIES_PAGE, Histories, InboxHistory};
 use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, NodeId};
 use proto::inboxes::{InboxStatus, WaitingImage};
+use proto::key_order::order_key_of;
 use proto::limits::INBOXES_MAX;
 use proto::links::OUTBOXES;
 use proto::refusal::Refusal;
@@ -130,6 +131,7 @@ impl State {
             is_full: self.is_full(inbox),
             erased: state.images - load.images,
             erased_bytes: state.bytes - load.bytes,
+            order: state.order_by.as_ref().map(|by| Box::new(self.key_queues.index().order_of(inbox, by))),
         })
     }
 
@@ -289,11 +291,17 @@ impl State {
 
     pub(crate) fn waiting_image(&self, at: InboxPlace, entry: &ImageEntry, description: &Description) -> WaitingImage {
         let (inbox, seq) = at;
+        let sender = self.links.shown_sender(&entry.sender);
+        let turn = self.key_queues.turn_at(at).zip(self.inboxes.order_of(inbox)).map(|(mut turn, order_by)| {
+            order_key_of(order_by, &sender, description.details()).clone_into(&mut turn.key);
+            Box::new(turn)
+        });
         WaitingImage {
+            turn,
             seq,
             image: entry.id,
             fingerprint: entry.fingerprint,
-            sender: self.links.shown_sender(&entry.sender).to_string(),
+            sender: sender.to_string(),
             name: description.name().to_owned(),
             details: description.details().clone(),
             accepted_ms: u64::from(entry.accepted_s) * 1000,
