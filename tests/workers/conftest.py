@@ -16,7 +16,7 @@ from harness.checks import INTERRUPTED, log_tails, pause
 from harness.cluster import Cluster
 from shape import chosen
 from workers.installation import install
-from workers.scenario import BATCHING, KINDS, Scenario
+from workers.scenario import BATCHING, KINDS, MIXED, Scenario
 
 JOBS = 28
 #: Interpreters that all start at once would starve those that have leases to renew.
@@ -29,6 +29,8 @@ class Needs(NamedTuple):
 
     kinds: tuple = KINDS
     has_own_cluster: bool = False
+    #: Of its own cluster.
+    nodes: int = 1
     #: For scenarios about keys: their cluster has keys in any shape.
     needs_keys: bool = False
 
@@ -63,8 +65,8 @@ def play(item, shared, folder):
     with contextlib.ExitStack() as stack:
         cluster = shared
         if needs_of(item).has_own_cluster:
-            # Two dozen such clusters run at once, and only ever fail as a whole.
-            cluster = stack.enter_context(Cluster(shared.helio, folder / "cluster", shared.shape.pinned(nodes=1)))
+            # Two dozen such clusters run at once, and most only fail as a whole.
+            cluster = stack.enter_context(Cluster(shared.helio, folder / "cluster", shared.shape.pinned(nodes=needs_of(item).nodes)))
         item.function(stack.enter_context(Scenario(cluster, folder, kind_of(item), item.config.option.batch)))
 
 
@@ -76,7 +78,8 @@ def playing(request, helio):
     has_keys = {item: shape.keys or needs_of(item).needs_keys for item in items}
     with tempfile.TemporaryDirectory(prefix="workers-") as temporary, contextlib.ExitStack() as stack:
         prefix = Path(temporary)
-        install(prefix, helio, set(map(kind_of, items)))
+        kinds = set(map(kind_of, items))
+        install(prefix, helio, KINDS if MIXED in kinds else kinds)
         clusters = {}
         for keys in set(has_keys.values()):
             clusters[keys] = stack.enter_context(Cluster(helio, prefix / f"cluster-{len(clusters)}", shape.pinned(keys=keys)))

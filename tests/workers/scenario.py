@@ -12,11 +12,12 @@ steps, and returns "seen " and the image's bytes.
     rename   to TAG.json                           crops          two outputs "crop N", with kind=crop
     vary     the crops end with " of attempt A"
     told     labels from the image's JSON          unlabel        removes the label line
+    turn     the label turn=KEY,BEGINS,PID
     facts    the result is a JSON list of what the image offers
     pass     passes the image on; the command does so with all images, if PASS_ON is set
 
 The environment has ROLE (work or receive), INBOX, RESULTS, JOBS, WORKER (its name), ALWAYS (steps for every image), PATIENCE (the
-timeout of ordinary calls), PREFETCH, SEAL_KEY and REVEAL. SIGTERM makes the program stop its workers.
+timeout of ordinary calls), PREFETCH, SEAL_KEY, REVEAL and STANDBY (the command's subdirectory). SIGTERM makes the program stop its workers.
 
 With BATCH, and perhaps BATCH_WAIT_MS, the handler takes batches. It appends a line of their tags to $BATCHES, and all their lines to
 $CALLS, before it takes any steps. The errors of fail, ramble and reject are among its outcomes. The step "short" leaves one out.
@@ -31,6 +32,8 @@ from harness.checks import TIMEOUT, equal, until
 from harness.process import Process
 
 KINDS = ("command", "rust", "python", "asyncio", "typescript")
+#: For a scenario that starts workers of all kinds.
+MIXED = "mixed"
 MODULES = ("python", "asyncio", "typescript")
 PYTHON = ("python", "asyncio")
 #: These open sealed images.
@@ -217,7 +220,7 @@ class Scenario:
         assert work["attempts"] == 0 and work["stage"] not in ("leased", "failed"), work
 
     def received(self):
-        return sorted(path.read_text() for path in (self.folder / "received").glob("[0-9]*"))
+        return sorted(path.read_text() for path in (self.folder / "received").rglob("[0-9]*"))
 
     def receives(self, name):
         self.send(name, to=self.receiver)
@@ -229,7 +232,8 @@ def arguments_of(settings, script):
     """The same settings for `helio`."""
     arguments = [settings["inbox"], "--follow", f"--timeout={settings['patience']}"]
     if settings["role"] == "receive":
-        return ["inbox", *arguments, "--out=received"]
+        standby = ["--standby"] if "standby" in settings else []
+        return ["inbox", *arguments, f"--out=received/{settings.get('standby', '')}".rstrip("/"), *standby]
     flags = {"results": "--result-to={}", "jobs": "--jobs={}", "worker": "--name={}", "seal_key": "--seal-key={}", "reveal": "--reveal-details"}
     flags["pass_on"] = "--pass-on"
     flags["prefetch"] = "--prefetch={}"

@@ -389,6 +389,14 @@ def test_refused_key_is_an_error_at_the_start(scenario):
         process.says("revoked")
 
 
+@pytest.mark.workers(("command",), needs_keys=True)
+def test_outputs_need_only_the_right_to_send(scenario):
+    scenario.send("frame")
+    command = ["work", scenario.pool, "--outputs-to", scenario.receiver, "--", "sh", "-c", "echo crop >$HELIO_OUTPUTS/crop"]
+    equal(scenario.spawn([scenario.cluster.helio, *command]).exit_code(), 0)
+    equal(scenario.results(), ["crop"])
+
+
 def test_stop_lets_running_jobs_finish(scenario):
     scenario.send_alone("a.wait", "b.lazy.wait")
     worker = scenario.start(jobs=2)

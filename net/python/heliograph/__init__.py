@@ -22,6 +22,7 @@ from ._receiving import inbox as _inbox
 from ._receiving.image import BaseImage
 from ._receiving.late_reads import LateReads
 from ._receiving.receive import Receiver
+from ._receiving.standby import stand_by
 from ._sending import request as _request
 from ._sending.dispatch import Entry
 from ._sending.outcome import NO_RESULT, Output, PassOn, Result
@@ -160,9 +161,12 @@ class Heliograph:
         """Gives the name an inbox, unless it has one."""
         run(_registering.register(self._transport, name))
 
-    def register_pool(self, name: str, **rules: Union[int, bool]) -> None:
-        """Makes a new name a pool, whose images are shared by workers. `rules` are those of `PUT /v1/pools/NAME`."""
-        run(_registering.register_pool(self._transport, name, rules))
+    def register_pool(self, name: str, *, order_by: Optional[str] = None, **rules: Union[int, bool]) -> None:
+        """Makes a new name a pool, whose images are shared by workers. `rules` are those of `PUT /v1/pools/NAME`.
+
+        With `order_by`, which is "origin" or the name of a label, the images of each key are worked on in order, by one worker.
+        """
+        run(_registering.register_pool(self._transport, name, order_by, rules))
 
     @overload
     def work(
@@ -288,7 +292,9 @@ class Heliograph:
         """
         run(_inbox.acknowledge(self._transport, image))
 
-    def receive(self, name: str, handle: Callable[[Image], object], *, forever: bool = True, stop: Optional[Stop] = None) -> int:
+    def receive(
+        self, name: str, handle: Callable[[Image], object], *, forever: bool = True, stop: Optional[Stop] = None, standby: bool = False
+    ) -> int:
         """Calls `handle` for each image, in order, and acknowledges it afterwards. Returns how many there were.
 
         A coroutine, future or generator that `handle` returns is run to its end first. A later read gets the bytes from the
@@ -296,9 +302,11 @@ class Heliograph:
         An image for which `handle` fails stays in the inbox. Without `forever` this returns when no image waits.
         With `forever` it outlasts any outage. Once the event `stop` is set, it finishes its image and returns.
         A name has one receiver at a time: when a newer one begins, this one ends with `SupersededError`.
+        With `standby` it waits until the name has no other receiver, and waits again instead of that error.
         """
         with BlockingHandler(handle, self._transport.patience) as handler:
-            return run(Receiver(self._transport, partial(Image, self), name, forever, stop, LateReads(name, self._unreported)).run(handler))
+            receiver = partial(Receiver, self._transport, partial(Image, self), name, forever, stop, LateReads(name, self._unreported))
+            return run(stand_by(self._transport, name, stop, receiver, handler) if standby else receiver().run(handler))
 
     def find(self, name: str, *, newest_first: bool = False, **wanted: Unpack[Filter]) -> Iterator[Image]:
         """The images that wait for a receiver or that it retains, if they match the filter. They stay."""

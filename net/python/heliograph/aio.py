@@ -21,6 +21,7 @@ from ._receiving import inbox as _inbox
 from ._receiving.image import BaseImage
 from ._receiving.late_reads import LateReads
 from ._receiving.receive import Receiver
+from ._receiving.standby import stand_by
 from ._sending import request as _request
 from ._sending.dispatch import Entry
 from ._sending.request import Receipt, Source
@@ -159,9 +160,12 @@ class AsyncHeliograph:
         """Gives the name an inbox, unless it has one."""
         await _registering.register(self._transport, name)
 
-    async def register_pool(self, name: str, **rules: int | bool) -> None:
-        """Makes a new name a pool, whose images are shared by workers. `rules` are those of `PUT /v1/pools/NAME`."""
-        await _registering.register_pool(self._transport, name, rules)
+    async def register_pool(self, name: str, *, order_by: str | None = None, **rules: int | bool) -> None:
+        """Makes a new name a pool, whose images are shared by workers. `rules` are those of `PUT /v1/pools/NAME`.
+
+        With `order_by`, which is "origin" or the name of a label, the images of each key are worked on in order, by one worker.
+        """
+        await _registering.register_pool(self._transport, name, order_by, rules)
 
     @overload
     async def work(
@@ -275,11 +279,14 @@ class AsyncHeliograph:
         """Says that this image and all before it were received. They are retained for as long as the inbox says."""
         await _inbox.acknowledge(self._transport, image)
 
-    async def receive(self, name: str, handle: Callable[[AsyncImage], object], *, forever: bool = True, stop: Stop | None = None) -> int:
+    async def receive(
+        self, name: str, handle: Callable[[AsyncImage], object], *, forever: bool = True, stop: Stop | None = None, standby: bool = False
+    ) -> int:
         """As `Heliograph.receive`. `handle` runs on this event loop. Cancelling this call leaves its image in the inbox."""
         handler = TaskHandler(handle, self._transport.patience)
         with self._runtime.lasting(f"the receiver of {name}"):
-            return await Receiver(self._transport, partial(AsyncImage, self), name, forever, stop, LateReads(name, self._unreported)).run(handler)
+            receiver = partial(Receiver, self._transport, partial(AsyncImage, self), name, forever, stop, LateReads(name, self._unreported))
+            return await (stand_by(self._transport, name, stop, receiver, handler) if standby else receiver().run(handler))
 
     async def find(self, name: str, *, newest_first: bool = False, **wanted: Unpack[Filter]) -> AsyncIterator[AsyncImage]:
         """The images that wait for a receiver or that it retains, if they match the filter. They stay."""

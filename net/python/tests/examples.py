@@ -51,3 +51,26 @@ def test_photographs_are_sorted_by_what_they_show(cluster, tmp_path):
     assert "not the key file of a client" in complaint("receiver.py", "sorted")
     assert "nothing was sent" in complaint("camera.py", "notes.txt", "missing.png", HELIO_KEY="examples.pem")
     assert "no model" in complaint("worker.py", "--model", "nothing")
+
+
+def test_motion_is_measured_for_each_camera(cluster):
+    environment = {
+        **os.environ,
+        "PATH": os.pathsep.join([str(cluster.helio.parent), str(Path(sys.executable).parent), os.environ["PATH"]]),
+        "PYTHONPATH": str(ROOT / "net/python"),
+        "PYTHONDONTWRITEBYTECODE": "1",
+        "HELIO_NODES": cluster.environment["HELIO_NODES"],
+        "HELIO_URLS": ",".join(cluster.urls),
+        "HOME": str(cluster.folder),
+        **cluster.admin,
+    }
+    [script] = re.findall(r"```console\n(.*?)```", (ROOT / "net/python/examples/README.md").read_text(), re.S)
+    still = "helio send tools/images/coffee.png --from yard --to track\n"
+    script = script.replace("helio send", still + "helio send").replace("python3", still + "python3")
+    subprocess.run(["bash", "-ec", script], cwd=ROOT, env=environment, check=True, timeout=4 * TIMEOUT)
+
+    def motion(camera):
+        return [image["labels"]["motion"] for image in cluster.images("tracked") if image["origin"] == camera]
+
+    assert motion("yard") == ["unknown", "0.0"]
+    assert motion("gate")[0] == "unknown" and float(motion("gate")[1]) > 0.05

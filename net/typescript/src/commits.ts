@@ -72,6 +72,7 @@ export class Commits {
       const { input, verdict } = this.#entries[0]!;
       const ending = isDelivered ? "finished" : await this.#commitAlone(input, verdict);
       if (ending === "finished") this.#setup.session.onFinished();
+      else this.#setup.keys.forget(input.facts);
       this.counts[ending]++;
       input.lease.close();
       this.#entries.shift();

@@ -49,6 +49,7 @@ export interface Facts {
   state?: State;
   worker?: string;
   work?: { attempts: number; is_suspect: boolean };
+  turn?: { order_key: string; previous: number | null; is_ahead: boolean };
 }
 
 /** Some images of an inbox. */
@@ -104,6 +105,10 @@ export class Image {
   readonly isErased: boolean;
   /** How many attempts workers have begun with it, if it is in a pool. */
   readonly attempt: number;
+  /** In an ordered pool: its origin, or the value of the label that orders the pool; empty if it lacks that label. */
+  readonly orderKey: string | undefined;
+  /** In an ordered pool: this worker has not just succeeded with the key's previous image, so drop what you keep for the key. */
+  readonly beginsKey: boolean;
   readonly #transport: Transport;
   #abort: Abortable | undefined;
 
@@ -136,6 +141,8 @@ export class Image {
     this.isDamaged = facts.is_damaged;
     this.isErased = facts.is_erased;
     this.attempt = facts.work?.attempts ?? 0;
+    this.orderKey = facts.turn?.order_key;
+    this.beginsKey = facts.turn?.previous === null;
   }
 
   /** The same when the image comes again. No other image has it. The id in its receipt is `imageId`. */

@@ -25,6 +25,7 @@ import { proofQuery, proofs } from "./proof.js";
 import { type Replay, type Replaying, replay } from "./replay.js";
 import { SendQueue, type SendStream } from "./sending.js";
 import type { Source } from "./source.js";
+import { standBy } from "./standby.js";
 import { type Receipt, type Sending, Uploader, uploadOf } from "./upload.js";
 import { type BatchWorking, Worker, type Working } from "./work.js";
 
@@ -62,6 +63,8 @@ export interface Receiving {
   forever?: boolean;
   /** Ends `receive` after the present image. */
   signal?: AbortSignal;
+  /** Waits until the name has no other receiver, and waits again if another takes over. */
+  standby?: boolean;
 }
 
 /** A cluster. */
@@ -85,7 +88,10 @@ export class Heliograph {
   /** Makes a new name a pool, whose images are shared by workers, or changes its rules. */
   async registerPool(name: string, rules: Rules = {}): Promise<void> {
     history.refuseOptions(arguments[2]);
-    await this.#door.json("PUT", poolPath(name, "", queryOf(rules)), { expects: "rules" });
+    const { pool } = await this.#door.json<{ pool: { order?: object } }>("PUT", poolPath(name, "", queryOf(rules)), { expects: "rules" });
+    if (rules.orderBy !== undefined && !pool.order) {
+      throw new HeliographError(0, `${name} has no order, since this gateway cannot order pools: upgrade it, and unregister ${name} first`);
+    }
   }
 
   /**
@@ -163,12 +169,15 @@ export class Heliograph {
    * An image for which `handle` fails stays in the inbox. A name has one receiver at a time: when a newer one begins, this one
    * ends with `SupersededError`.
    */
-  async receive(
-    name: string,
-    handle: (image: Image) => unknown,
-    { forever = true, signal }: Receiving = {},
-  ): Promise<number> {
-    let [count, toldAt] = [0, Date.now()];
+  async receive(name: string, handle: (image: Image) => unknown, receiving: Receiving = {}): Promise<number> {
+    let count = 0;
+    const receive = () => this.#receive(name, handle, receiving, () => count++);
+    await (receiving.standby ? standBy(this.#door, name, receiving.signal, receive) : receive());
+    return count;
+  }
+
+  async #receive(name: string, handle: (image: Image) => unknown, { forever = true, signal }: Receiving, onHandled: () => void): Promise<void> {
+    let toldAt = Date.now();
     let done: Image | undefined, told: Image | undefined;
     const outages = new Outages(this.#door, `receiver ${name}`, forever, signal);
     const door = this.#door.observed(outages);
@@ -182,7 +191,7 @@ export class Heliograph {
       }
       [told, toldAt] = [done, Date.now()];
     };
-    if (signal?.aborted) return count;
+    if (signal?.aborted) return;
     // While a handler runs for long, a successor must not get the images before it again.
     const claim = new Claim(this.#door, outages, inbox(name), (hasEnded) => {
       const image = done;
@@ -200,7 +209,7 @@ export class Heliograph {
           if ((await lookahead.fetch(images, index)) && !(await claim.check(signal))) break;
           lateReads.check();
           if (image.isErased) warn(`receiver ${name} skips place ${image.place}, whose image was erased`);
-          else if (await this.#offer(image, handle, lateReads).finally(() => lookahead.onHandled(image))) count++;
+          else if (await this.#offer(image, handle, lateReads).finally(() => lookahead.onHandled(image))) onHandled();
           else break;
           done = image;
           if (Date.now() - toldAt > ACKNOWLEDGE_MS) await acknowledge();
@@ -221,7 +230,6 @@ export class Heliograph {
       outages.close();
       await acknowledge().catch((error) => outages.throwUnlessStopped(error));
     }
-    return count;
   }
 
   /** The images that wait for a receiver or that it retains, if they match the filter. They stay. */

@@ -5,6 +5,7 @@
 import { type JobGuard, hasSuspect } from "./exclusive_lock.js";
 import { randomHex } from "./identity.js";
 import type { Facts } from "./image.js";
+import type { KeyProgress } from "./key_order.js";
 import { Lease, type LeasePath, type Renewal, Renewer } from "./lease.js";
 import type { Outages } from "./outages.js";
 import { type Query, poolPath } from "./pools.js";
@@ -27,6 +28,7 @@ export interface Setup {
   stop: AbortSignal | undefined;
   outages: Outages;
   session: WorkerSession;
+  keys: KeyProgress;
 }
 
 /** An image that a worker has leased. */
@@ -50,6 +52,11 @@ interface Offer extends Renewal {
   inbox: string;
   image: Facts | null;
   batch?: (Facts & { lease: string })[];
+}
+
+interface PoolCounts {
+  waiting: number;
+  pool: { failed: number; order?: { stopped_images: number } };
 }
 
 /** Has an image alone, or shared ones, or neither. */
@@ -100,16 +107,16 @@ export class Leasing {
     await Promise.allSettled(paths.map(async (path) => (await this.#setup.transport.once("POST", path)).text()));
   }
 
-  /** Whether only failed images are left. */
+  /** Whether only failed images are left, and those of the keys that they have stopped. */
   async isDrained(): Promise<boolean> {
     const listing = `/v1/inboxes/${encodeURIComponent(this.#setup.pool)}?inbox=${this.#inbox}&limit=1`;
-    const page = await this.#setup.transport.json<{ waiting: number; pool: { failed: number } }>("GET", listing, { expects: "pool" });
-    return page.waiting === page.pool.failed;
+    const page = await this.#setup.transport.json<PoolCounts>("GET", listing, { expects: "pool" });
+    return page.waiting === page.pool.failed + (page.pool.order?.stopped_images ?? 0);
   }
 
   async #ask(id: string, query: Query): Promise<Offer> {
-    const { transport, outages, isForever } = this.#setup;
-    const path = this.#pathOf(id)("", { ...query, ...(hasSuspect() && { avoid_suspects: true }) });
+    const { transport, outages, isForever, keys } = this.#setup;
+    const path = this.#pathOf(id)("", { ...query, session: keys.session, ...(hasSuspect() && { avoid_suspects: true }) });
     // Without patience, a stop ends the wait for the cluster at once.
     const offer = await transport.observed(outages, isForever ? 0 : transport.patience).json<Offer>("PUT", path, { expects: "is_over" });
     this.#inbox = offer.inbox;

@@ -74,9 +74,28 @@ export class Pipeline {
 
   /** The images of the next call. None at the end. */
   async #takeNext(): Promise<Input[]> {
-    if (!this.#retries.length) await this.#fill();
-    if (this.#mustEnd) return [];
-    return this.#retries.length ? this.#retries.splice(0, 1) : this.#waiting.splice(0, this.#setup.session.batch ?? 1);
+    const { session, keys } = this.#setup;
+    for (;;) {
+      if (!this.#retries.length) await this.#fill();
+      if (this.#mustEnd) return [];
+      const isRetry = this.#retries.length > 0;
+      const taken = isRetry ? this.#retries.splice(0, 1) : this.#waiting.splice(0, session.batch ?? 1);
+      const inTurn = taken.filter(({ facts }) => keys.begin(facts));
+      if (inTurn.length < taken.length) this.#outOfTurn(taken.filter((input) => !inTurn.includes(input)), isRetry);
+      if (inTurn.length || !taken.length) return inTurn;
+    }
+  }
+
+  /** Gives back images that must not run, together with all that wait behind them in their keys. */
+  #outOfTurn(inputs: Input[], areRetries: boolean): void {
+    const queue = areRetries ? this.#retries : this.#waiting;
+    const keys = new Set(inputs.map(({ facts }) => facts.turn?.order_key));
+    for (const input of queue.splice(0)) {
+      const { order_key: key, is_ahead: isAhead } = input.facts.turn!;
+      if (!isAhead) keys.delete(key);
+      (keys.has(key) ? inputs : queue).push(input);
+    }
+    void this.#spawn(() => this.#stages.leasing.giveBack(inputs, areRetries ? "failed" : "untouched"));
   }
 
   /** Leases enough for one call, unless the pool has no more in time. */
@@ -113,6 +132,9 @@ export class Pipeline {
       await leasing.abandon(inputs);
       throw error;
     });
+    for (const [index, { facts }] of inputs.entries()) {
+      if (typeof verdicts === "string" || verdicts[index]!.kind !== "finished") this.#setup.keys.forget(facts);
+    }
     if (verdicts === "threw") return inputs;
     if (verdicts === "hung") {
       await leasing.giveBack(inputs, "failed");

@@ -10,6 +10,10 @@ export interface Rules {
   retryAfterMs?: number;
   leaseMs?: number;
   attemptTimeMs?: number;
+  /** "origin", or the name of a label: the images of each key are worked on in order, by one worker. It cannot change later. */
+  orderBy?: string;
+  /** Whether an image that fails for good stops its key. By default it is set aside. */
+  stopsKey?: boolean;
 }
 
 export type Query = Record<string, string | number | boolean>;

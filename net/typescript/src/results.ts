@@ -3,6 +3,7 @@
 import { BATCH_MAX, Bundles, type Item } from "./bundles.js";
 import { type Transport, isFinal } from "./transport.js";
 import { NotGatewayError, HeliographError, ours } from "./errors.js";
+import { countInOrder } from "./key_order.js";
 import type { Input } from "./leasing.js";
 import { Reminder } from "./log.js";
 import type { Part } from "./outcome.js";
@@ -76,7 +77,8 @@ export class Results {
   /** The fast path, in one try. Tells for the first images, at least one, whether it has finished them. The others need `deliver`. */
   async deliverTogether(outcomes: readonly Outcome[]): Promise<boolean[]> {
     const withOutputs = outcomes.findIndex(({ parts = [] }) => parts.length > 1);
-    const plain = withOutputs < 0 ? outcomes : outcomes.slice(0, withOutputs);
+    const inOrder = countInOrder(outcomes.map(({ input, parts }) => ({ facts: input.facts, ending: parts?.length })));
+    const plain = outcomes.slice(0, withOutputs < 0 ? inOrder : Math.min(inOrder, withOutputs));
     const first = plain.slice(0, this.#bundles.countFitting(plain.map(({ parts }) => parts?.[0] ?? { query: "", data: undefined })));
     if (first.length < 2) return [false];
     const done = first.filter(({ parts }) => parts?.length === 0).map(({ input }) => input);

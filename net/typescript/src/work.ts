@@ -4,6 +4,7 @@ import { ABANDONED_MAX, type BatchHandler, Calls, type ImageHandler, type Verdic
 import { Commits } from "./commits.js";
 import { HeliographError } from "./errors.js";
 import { JobGuard } from "./exclusive_lock.js";
+import { KeyProgress } from "./key_order.js";
 import type { LateReads } from "./late_reads.js";
 import { type Input, Leasing, type Setup } from "./leasing.js";
 import { Reminder, warn } from "./log.js";
@@ -58,7 +59,8 @@ export class Worker {
     const who = `worker ${name} of ${pool}`;
     const isForever = working.forever ?? true;
     const session = new WorkerSession(working, (text) => warn(`${who} ${text}`));
-    const setup = { transport, pool, name, who, isForever, stop, outages: new Outages(transport, who, isForever, stop), session };
+    const outages = new Outages(transport, who, isForever, stop);
+    const setup = { transport, pool, name, who, isForever, stop, outages, session, keys: new KeyProgress() };
     const leasing = new Leasing(setup);
     const results = new Results(pool, [working.resultTo ?? []].flat().join(), working.from);
     const calls = new Calls(setup, handle, results.hasReceivers, lateReads);
@@ -105,9 +107,10 @@ export class Worker {
 
   async #workAlone(input: Input): Promise<void> {
     const { facts, lease, guard } = input;
-    const { stop } = this.#setup;
+    const { stop, keys } = this.#setup;
     const { leasing, calls, commits } = this.#stages;
     let verdict: Verdict = { kind: "untouched" };
+    keys.begin(facts); // The worker holds nothing else, so it is in turn.
     try {
       // The wait for other jobs is no part of the attempt. A failed request releases the guard, and then the image must not run.
       const mayRun = !facts.work?.is_suspect || ((await guard.beAlone(stop)) && (await lease.restart()) && !guard.hasEnded);

@@ -16,6 +16,7 @@ for step in $HELIO_IMAGE_PATH$ALWAYS; do
         empty) exit 0 ;;
         huge) exec head -c 2097152 /dev/zero ;;
         label) printf 'score=0.9\nok=true\nline=4\n' >>"$HELIO_RESULT_LABELS" ;;
+        turn) echo "turn=$HELIO_IMAGE_ORDER_KEY,${HELIO_IMAGE_BEGINS_KEY:-0},$PPID" >>"$HELIO_RESULT_LABELS" ;;
         told) cat "$1" >"$HELIO_RESULT_LABELS" ;;
         unlabel) echo "@remove=line,absent" >>"$HELIO_RESULT_LABELS" ;;
         facts)

@@ -75,6 +75,8 @@ def conclude(tag, image, steps, content):
     changes = {}
     if "label" in steps:
         changes["labels"] = {"score": 0.9, "ok": True, "line": "4"}
+    if "turn" in steps:
+        changes["labels"] = {"turn": f"{image.order_key},{image.begins_key:d},{os.getpid()}"}
     if "told" in steps:
         changes["labels"] = json.loads(content)
     if "unlabel" in steps:

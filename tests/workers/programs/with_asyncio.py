@@ -47,7 +47,7 @@ async def main():
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
     async with AsyncHeliograph(ADDRESSES, **CLIENT) as helio:
         if environ["ROLE"] == "receive":
-            await helio.receive(environ["INBOX"], store, stop=stop)
+            await helio.receive(environ["INBOX"], store, stop=stop, standby="STANDBY" in environ)
         else:
             await asyncio.gather(*(helio.work(environ["INBOX"], HANDLE, stop=stop, **WORK) for _ in range(int(environ["JOBS"]))))
 

@@ -41,6 +41,7 @@ async function handleSteps({ image, content, tag, steps }) {
     if (step === "huge") return new Uint8Array(2 << 20);
     if (step === "number") return 7;
     if (step === "label") changes.labels = { score: 0.9, ok: true, line: "4" };
+    if (step === "turn") changes.labels = { turn: `${image.orderKey},${+image.beginsKey},${process.pid}` };
     if (step === "told") changes.labels = JSON.parse(Buffer.from(content));
     if (step === "unlabel") changes.removeLabels = ["line", "absent"];
     if (step === "facts") return Buffer.from(JSON.stringify(factsOf(image)));
@@ -79,7 +80,7 @@ const stop = new AbortController();
 process.on("SIGTERM", () => stop.abort());
 const helio = new Heliograph(env.ADDRESSES.split(","), { keyFile: env.HELIO_KEY, patience: env.PATIENCE * 1000 });
 if (env.ROLE === "receive") {
-  await helio.receive(env.INBOX, store, { signal: stop.signal });
+  await helio.receive(env.INBOX, store, { signal: stop.signal, standby: "STANDBY" in env });
 } else {
   const number = (text) => text && Number(text);
   const pacing = { prefetch: number(env.PREFETCH), batch: number(env.BATCH), batchWaitMs: number(env.BATCH_WAIT_MS) };

@@ -51,7 +51,7 @@ stop = threading.Event()
 signal.signal(signal.SIGTERM, lambda *_: stop.set())
 helio = Heliograph(ADDRESSES, **CLIENT)
 if environ["ROLE"] == "receive":
-    helio.receive(environ["INBOX"], store, stop=stop)
+    helio.receive(environ["INBOX"], store, stop=stop, standby="STANDBY" in environ)
 else:
     others = [threading.Thread(target=work, daemon=True) for _ in range(int(environ["JOBS"]) - 1)]
     for thread in others:

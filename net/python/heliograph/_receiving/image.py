@@ -93,6 +93,13 @@ class BaseImage:
         self.is_erased: bool = facts["is_erased"]
         #: How many attempts workers have begun with it, if it is in a pool.
         self.attempt: int = facts.get("work", {}).get("attempts", 0)
+        turn = facts.get("turn", {})
+        #: In an ordered pool: its origin, or the value of the label that orders the pool; empty if it lacks that label.
+        self.order_key: str | None = turn.get("order_key")
+        #: In an ordered pool: this worker has not just succeeded with the key's previous image, so drop what you keep for the key.
+        self.begins_key: bool = bool(turn)
+        self._previous: int | None = turn.get("previous")
+        self._is_ahead: bool = turn.get("is_ahead", False)
 
     def __getstate__(self) -> dict[str, object]:
         """A copy may be read under another clock, so it gets no bytes that expire. It cannot know when its function ends."""

@@ -37,7 +37,8 @@ class Receiver:
         self._asking = self._outages.transport_for_asking()
         self._finishing = self._outages.transport_for_finishing()
         self._lookahead = Lookahead(transport)
-        self._count = 0
+        #: How many images the function has had.
+        self.count = 0
         self._done: BaseImage | None = None
         self._acknowledged: BaseImage | None = None
         self._acknowledged_at = time.monotonic()
@@ -57,7 +58,7 @@ class Receiver:
             await self._acknowledge(self._finishing)
         except StoppedError as failure:
             LOG.warning("%s stops, and its last images will come again: %s", self._outages.who, failure)
-        return self._count
+        return self.count
 
     async def _receive(self, handler: Handler, claim: Claim) -> None:
         while True:
@@ -83,7 +84,7 @@ class Receiver:
             if image.is_erased:
                 LOG.warning("%s skips place %d, whose image was erased", self._outages.who, image.place)
             elif await self._offer(image, handler):
-                self._count += 1
+                self.count += 1
             else:
                 return
             self._done = image

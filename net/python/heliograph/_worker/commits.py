@@ -12,6 +12,7 @@ from .._transport.bundle import BUNDLE_BYTES_MAX, ITEMS_MAX
 from .._transport.outage import Outages
 from .background import Background
 from .job import Job
+from .key_order import count_in_order
 from .results import Results
 from .session import WorkerSession
 
@@ -60,6 +61,7 @@ class Commits:
                     if failure.status not in (413, 422) and not job.outage():
                         raise
                     job.on_error(failure)
+            self._session.keys.forget(job.image)
             # A hang is counted when it is noticed.
             if job.has_failed and not job.is_hung:
                 self._session.on_failed(job.image.attempt, time.monotonic())
@@ -81,6 +83,8 @@ class Commits:
         await self._background.changed.until(lambda: self._is_awaited or len(self._queue) >= self._session.ask(), _LINGER_SECONDS)
         jobs = self._queue[:ITEMS_MAX]
         del jobs[max(self._results.fitting(jobs), 1) :]
+        if jobs[0].image.order_key is not None:
+            del jobs[count_in_order([job.image for job in jobs], [job.parts and len(job.parts) for job in jobs]) :]
         length = _bytes_of(jobs)
         finished = await self._results.deliver_together(jobs)
         for job in jobs:
@@ -94,6 +98,8 @@ class Commits:
 
     def _on_finished(self, job: Job, was_there: bool) -> None:
         self.count += was_there
+        if not was_there:
+            self._session.keys.forget(job.image)
         job.parts = None
         job.lease.is_open = False
         self._session.on_finished()

@@ -57,7 +57,7 @@ class Lease:
         self.is_open = True
         self._batch = max(self._batch, batch)
         ahead = {"ahead": "true"} if is_ahead else {}
-        path = self._path("", batch, wait_ms=wait_ms, avoid_suspects=str(avoids_suspects).lower(), **ahead)
+        path = self._path("", batch, wait_ms=wait_ms, avoid_suspects=str(avoids_suspects).lower(), session=self.session.keys.session, **ahead)
         answer = await transport.json("PUT", path, expects="is_over")
         self.is_open = bool(answer["image"])
         if self.is_open and not answer.get("batch"):

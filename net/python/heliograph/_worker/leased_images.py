@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from .job import Job
 from .lease import Lease
@@ -40,6 +40,7 @@ class LeasedImages:
         #: When the worker last came for images.
         self.wanted_at = time.monotonic()
         self._waiting: deque[Job] = deque()
+        self._discarded: list[Lease] = []
         self._lock = threading.Lock()
 
     def waiting(self) -> int:
@@ -77,6 +78,20 @@ class LeasedImages:
             self.wanted_at = time.monotonic()
             self._waiting.extendleft(reversed(jobs))
             self.waiting_bytes += _bytes_of(jobs)
+
+    def discard(self, jobs: Iterable[Job]) -> None:
+        """These were taken, and will not run."""
+        for job in jobs:
+            job.is_fetching = False
+            job.image._prefetched = None
+            with self._lock:
+                self._discarded.append(job.lease)
+
+    def take_discarded(self) -> list[Lease]:
+        """The leases of the jobs that will not run."""
+        with self._lock:
+            leases, self._discarded = self._discarded, []
+        return leases
 
     def take_ahead(self) -> list[Lease]:
         """The leases of all waiting jobs."""

@@ -40,6 +40,7 @@ class Renewer:
             if (is_overdue or time.monotonic() >= grant.renew_at) and any(job.lease.is_open and not job.is_hung for job in grant.jobs):
                 await self._keep(grant)
         self._returning += [job.lease for job in self._attempts.take_hung()]
+        self._returning += self._leased.take_discarded()
         call_time = time.monotonic() - self._leased.wanted_at
         if self._outages.is_stopped() or self._session.holds_too_long(self._leased.stale(), call_time):
             self._returning += self._leased.take_ahead()

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 from typing import TypeVar
 
 from .._transport.bundle import ITEMS_MAX
+from .key_order import KeyProgress
 
 #: A worker leases what its function does in this time.
 _PREFETCH_TIME = 0.25
@@ -46,6 +47,7 @@ class WorkerSession:
         self._job_time: float | None = None  # a moving mean
         self._window = 0
         self._warn = warn
+        self.keys = KeyProgress()
 
     def ahead(self) -> int:
         """How many images to lease while the function runs."""

@@ -19,6 +19,7 @@ from .._receiving.reads import inbox_path
 from .._sending.request import names_of
 from .._shared.errors import HeliographError, StoppedError
 from .._shared.handler import Handler
+from .._shared.identity import named
 from .._shared.log import LOG, Reminder
 from .._transport.transport import Transport
 from .._transport.outage import Outages, Stop
@@ -26,7 +27,6 @@ from .attempt import Attempts
 from .background import Background
 from .commits import Commits
 from .exclusive_lock import JobGuard
-from .identity import named
 from .job import Job
 from .lease import Lease, Pool, give_back
 from .leased_images import LeasedImages
@@ -139,6 +139,7 @@ class _Worker:
         if may_run and single.is_suspect:
             await single.job.lease.renew(self._transport, is_waiting=True)
         if may_run:
+            self._session.keys.begin(single.job.image)
             await self._attempt([single.job], guard)
         await self._commits.finish(single.job, guard.leave)
         guard.leave()
@@ -146,6 +147,7 @@ class _Worker:
             await self._outages.pause(_PAUSE_SECONDS)
 
     async def _work_on_shared(self, jobs: Sequence[Job], guard: JobGuard) -> None:
+        jobs = self._in_turn(jobs)
         if not jobs or not await self._attempt(jobs, guard):
             return self._leased.put_back(jobs)
         guard.leave()
@@ -155,6 +157,15 @@ class _Worker:
             await self._commits.drain()
         if self._has_met_outage(jobs):
             await self._outages.pause(_PAUSE_SECONDS)
+
+    def _in_turn(self, jobs: Sequence[Job]) -> Sequence[Job]:
+        """Leaves out the images that must not run, since the function has not succeeded with the one before them."""
+        if not jobs or jobs[0].image.order_key is None:
+            return jobs
+        in_turn = [job for job in jobs if self._session.keys.begin(job.image)]
+        if len(in_turn) < len(jobs):
+            self._leased.discard(job for job in jobs if job not in in_turn)
+        return in_turn
 
     async def _attempt(self, jobs: Sequence[Job], guard: JobGuard) -> bool:
         """False if the jobs still need a call."""
@@ -167,6 +178,8 @@ class _Worker:
         self._leasing.wants_bytes = self._session.prefetch > 0 and any(job.image._is_read for job in jobs)
         for job in jobs:
             job.image._prefetched = None
+            if job.parts is None:
+                self._session.keys.forget(job.image)
         return True
 
     def _has_met_outage(self, jobs: Sequence[Job]) -> bool:
@@ -196,4 +209,4 @@ class _Worker:
 
     async def _is_drained(self) -> bool:
         page = await self._pool.page(self._transport)
-        return bool(page["waiting"] == page["pool"]["failed"])
+        return bool(page["waiting"] == page["pool"]["failed"] + page["pool"].get("order", {}).get("stopped_images", 0))

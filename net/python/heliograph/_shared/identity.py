@@ -1,4 +1,4 @@
-"""The names of workers."""
+"""The names of workers, and of receivers that stand by."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import re
 import socket
 from collections.abc import Iterator
 
-from .._shared.log import shortened
+from .log import shortened
 
 _NAME_BYTES_MAX = 64
 
