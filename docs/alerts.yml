@@ -123,6 +123,11 @@ groups:
         for: 1m
         annotations:
           summary: See `helio peek {{ $labels.inbox }} --failed`.
+      - alert: HeliographKeysStopped
+        expr: max by (inbox) (heliograph_inbox_stopped_keys) > 0
+        for: 1m
+        annotations:
+          summary: Failed images hold up their keys in {{ $labels.inbox }}. Retry or drop them.
       - alert: HeliographImagesDeleted
         expr: >-
           max by (inbox) (increase(heliograph_inbox_expired_total[15m])

@@ -94,7 +94,9 @@ export async function health() {
   await helio("register", "detect", "--pool");
   const page = await signedIn(adminKey, `${baseUrl()}/#/`);
   await summary(page, "Healthy");
-  await send(photographs("a", 12), "--to=stuck,detect,brief");
+  await helio("register", "tracker", "--pool", "--order-by=origin", "--when-failed=stop-key");
+  await send(photographs("a", 12), "--to=stuck,detect,brief,tracker");
+  await helio("work", "tracker", "--", "sh", "-c", "exit 65").catch(() => {});
   await helio("work", "detect", "--", "sh", "-c", "exit 65").catch(() => {});
   const others = [["inbox", "followed", "--follow", "--out=followed"], ["work", "detect", "--follow", "--jobs=2", "--", "true"]];
   const clients = others.map((words) => background(...words));
@@ -107,7 +109,8 @@ export async function health() {
   await inspect(page, "inboxes");
   clients.forEach((client) => client.kill("SIGKILL"));
   await page.click("#pulse");
-  for (const text of ["stuck is full", "detect has 12 failed images", "brief: 12 images expired"]) await page.locator("#attention").getByText(text).waitFor();
+  const needs = ["stuck is full", "detect has 12 failed images", "brief: 12 images expired", "tracker has 1 stopped key, with 11 images behind"];
+  for (const text of needs) await page.locator("#attention").getByText(text).waitFor();
   await inspect(page, "cluster");
 
   const turns = async (text, cause) => {
