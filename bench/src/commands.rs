@@ -20,5 +20,6 @@ pub mod images;
 pub mod interfaces;
 pub mod merge;
 pub mod node;
+pub mod ordered;
 pub mod scaling;
 pub mod watch;

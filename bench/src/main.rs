@@ -24,7 +24,7 @@ use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser, S
 
 use crate::commands::{
     ageing, backlog, builds, ceiling, commit, copies, cores, disk, failover, folders, gateway, history, http, images,
-    interfaces, merge, node, scaling, watch,
+    interfaces, merge, node, ordered, scaling, watch,
 };
 use crate::failure::{BenchError, failed};
 use crate::report::{output, progress};
@@ -196,6 +196,15 @@ Examples:
   bench history --images 100000"
     )]
     History(history::HistoryArguments),
+    /// Compare a pool that is ordered by a key with a plain one
+    #[command(
+        hide = true,
+        after_help = "\
+Examples:
+  bench ordered
+  bench ordered --job-ms 5 --workers 8 --images 3200"
+    )]
+    Ordered(ordered::OrderedArguments),
     /// Run one node of a cluster that this program has started
     #[command(hide = true)]
     Node(node::NodeArguments),
@@ -247,6 +256,7 @@ fn main() -> ExitCode {
         Command::Ceiling(arguments) => ceiling::run(&arguments),
         Command::Backlog(arguments) => backlog::run(&arguments),
         Command::History(arguments) => history::run(&arguments),
+        Command::Ordered(arguments) => ordered::run(&arguments),
         Command::Commit(arguments) => commit::run(&arguments),
         Command::Merge(arguments) => merge::run(&arguments),
         Command::Images(arguments) => images::run(&arguments),

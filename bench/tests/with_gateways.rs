@@ -145,6 +145,12 @@ fn history_is_searched_and_replayed() {
 }
 
 #[test]
+fn ordered_pool_is_compared_with_a_plain_one() {
+    let expected = ["live cameras: ordered", "stored images: with the backlog", "the order was checked"];
+    check_text("ordered --keys 8 --workers 2 --images 256 --backlog 300 --turns 1", &expected);
+}
+
+#[test]
 fn backlog_outlasts_starts_and_a_node_that_was_away() {
     let expected = ["after kill -9", "during snapshots", "caught up", "210 of 210 received"];
     check_text("backlog --images 200 --receivers 2 --senders 2 --seconds 1", &expected);

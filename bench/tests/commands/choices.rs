@@ -16,7 +16,7 @@ fn named_cluster_makes_each_command_ask_whose_nodes_it_loads() {
     for words in ["commit", "images"] {
         check_failure(&mut with_cluster(words), 2, "add --nodes 127.0.0.1:1 to load that cluster, or --local");
     }
-    let others = "failover ageing interfaces scaling backlog copies cores folders history http watch";
+    let others = "failover ageing interfaces scaling backlog copies cores folders history http ordered watch";
     for words in others.split(' ').chain(["builds --beside old"]) {
         check_failure(&mut with_cluster(words), 2, "add --local");
     }
