@@ -73,8 +73,6 @@ use self::sessions::Deduplication;
 pub use self::sessions::{SessionTable, content_checksum, earlier_content_checksum, with_input};
 use self::shared::ApplyContext;
 pub use self::shared::{ApplyOutcome, ApplyRule, Freed};
-use self::transactions::key_order;
-pub use self::transactions::key_order::{can_lease_key, is_key_stored_at};
 pub use self::transactions::{AcceptanceStatus, CopyNeed, returned_image_id};
 pub(crate) use self::views::FetchedDescriptions;
 pub use self::views::{ImageScan, KnownImage, Recipients, StateReader};
@@ -122,7 +120,7 @@ impl State {
             record,
         );
         let outcome = self.dispatch(index, record);
-        key_order::settle_keys(self, &record.body);
+        self.settle_keys(&record.body);
         if let Some(step) = step.and_then(|step| step.with_outcome(&outcome)) {
             let cluster = Author::new(CLUSTER_NAME, "");
             self.audit_trail.add(index, self.wall_time, record.by.as_deref().unwrap_or(&cluster), step);

@@ -17,7 +17,7 @@ use proto::key_order::LEASE_KEYS_MAX;
 use proto::time::LogTime;
 use proto::workers::WorkerInfo;
 
-use crate::group::state::{KeyIndex, State, WaitingKey, can_lease_key, is_key_stored_at};
+use crate::group::state::{KeyIndex, State, WaitingKey};
 use crate::io::limits::{IDLE_WORKER_TTL, IDLE_WORKERS_MAX};
 use crate::io::mutant::Mutant;
 
@@ -294,7 +294,7 @@ impl KeyChoice<'_> {
     }
 
     fn is_stored_at(&self, waiting: &WaitingKey, node: NodeId) -> bool {
-        is_key_stored_at(self.state, (self.pool, waiting.key), node)
+        self.state.is_key_stored_at((self.pool, waiting.key), node)
     }
 
     /// The node of a worker that will ask for images soon.
@@ -304,7 +304,7 @@ impl KeyChoice<'_> {
     }
 
     fn can_lease(&self, key: u64) -> bool {
-        can_lease_key(self.state, (self.pool, key), self.worker, self.now)
+        self.state.can_lease_key((self.pool, key), self.worker, self.now)
     }
 
     fn assignee_of(&self, key: u64) -> u64 {

@@ -5,10 +5,9 @@
 use std::collections::VecDeque;
 
 use proto::history::ForwardRecord;
-use proto::ids::{InboxId, InboxSeq, LogIndex, NodeId};
+use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::lease_batches::{LEASE_BATCH_BYTES_MAX, lease_ids};
-use proto::pools::{GiveBackKind, InboxAction, PLACES_MAX, PoolStage};
-use proto::record::RecordBody;
+use proto::pools::{GiveBackKind, PLACES_MAX, PoolStage};
 use proto::time::LogTime;
 use proto::workers::WorkerInfo;
 
@@ -17,18 +16,6 @@ use crate::group::state::key_queues::{ImageStage, QueueId, Readiness};
 use crate::group::state::pools::LeaseRequest;
 use crate::group::state::shared::InboxPlace;
 use crate::io::mutant::Mutant;
-
-/// Whether a lease request of this worker could get an image of a key at that log time.
-pub fn can_lease_key(state: &State, id: QueueId, worker: &WorkerInfo, now: LogTime) -> bool {
-    next_of_key(state, id, worker, worker.is_waiting, now).is_some()
-}
-
-/// Whether a node holds the first waiting image of a key, and so most likely the others.
-pub fn is_key_stored_at(state: &State, id: QueueId, node: NodeId) -> bool {
-    let record = state.key_queues.first_waiting(id).and_then(|place| state.inboxes.record_at((id.0, place)));
-    let holders = record.and_then(|record| state.images.holders_of(record));
-    holders.into_iter().flatten().any(|holder| holder.address.node == node)
-}
 
 /// Whether a worker may finish an image, or send an output of it, as far as its key decides that. `worker` is a
 /// `WorkerInfo::id`.
@@ -67,13 +54,6 @@ pub(super) fn order_key_of_forward(state: &State, forward: &ForwardRecord, inbox
     }
     let position = forward.receivers.iter().position(|name| **name == *own.name)?;
     forward.order_keys.get(position).copied()
-}
-
-/// Ends every record: tells the keys what has become of their leases, and forgets idle keys.
-pub(crate) fn settle_keys(state: &mut State, record: &RecordBody) {
-    let is_expiry = matches!(record, RecordBody::ChangeInbox(change, _) if matches!(change.body, InboxAction::EnforceLimits { .. }));
-    follow_leases(state, is_expiry);
-    state.key_queues.forget_idle(state.log_time);
 }
 
 /// Leases an image of the first of the worker's keys that has one, and fills the batch from all its keys in turn.
@@ -145,7 +125,7 @@ fn fill_batch_by_key(state: &mut State, first: InboxPlace, worker: &WorkerInfo, 
 
 /// The image of a key that a worker may lease now. A run is extended only for a worker that knows of it: one that
 /// prefetches, or gets it in the same batch.
-fn next_of_key(
+pub(super) fn next_of_key(
     state: &State,
     id: QueueId,
     worker: &WorkerInfo,
@@ -165,7 +145,7 @@ fn next_of_key(
 
 /// Tells the keys of the images that have begun to wait or have failed, and ends the leases behind those. An owner
 /// whose lease has expired loses the key.
-fn follow_leases(state: &mut State, is_expiry: bool) {
+pub(super) fn follow_leases(state: &mut State, is_expiry: bool) {
     while let Some(place) = state.leases.take_unleased() {
         if state.key_queues.key_at(place).is_none() {
             continue;

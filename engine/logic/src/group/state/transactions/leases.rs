@@ -11,9 +11,10 @@ use std::time::Duration;
 use proto::audit::Author;
 use proto::dedup::WITHDRAWAL_LEASE;
 use proto::description::Description;
-use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::ids::{InboxId, InboxSeq, LogIndex, NodeId};
 use proto::lease_batches::{LEASE_BATCH_BYTES_MAX, lease_ids};
 use proto::pools::{GiveBackKind, InboxAction, InboxChange, InboxChanged, PLACES_MAX, PoolStage};
+use proto::record::RecordBody;
 use proto::refusal::Refusal;
 use proto::remedies;
 use proto::snapshot::FinisherItem;
@@ -22,7 +23,7 @@ use proto::workers::{WORKER_NAME_BYTES_MAX, WorkerInfo};
 
 use super::key_order;
 use crate::group::state::inboxes::DeletionReason;
-use crate::group::state::key_queues::{ImageStage, Readiness};
+use crate::group::state::key_queues::{ImageStage, QueueId, Readiness};
 use crate::group::state::pools::LeaseRequest;
 use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{ApplyOutcome, Freed, InboxPlace};
@@ -133,6 +134,25 @@ impl State {
             }
         }
         ApplyOutcome::Inbox(Ok(changed), freed)
+    }
+
+    /// Whether a lease request of this worker could get an image of a key at that log time.
+    pub fn can_lease_key(&self, id: QueueId, worker: &WorkerInfo, now: LogTime) -> bool {
+        key_order::next_of_key(self, id, worker, worker.is_waiting, now).is_some()
+    }
+
+    /// Whether a node holds the first waiting image of a key, and so most likely the others.
+    pub fn is_key_stored_at(&self, id: QueueId, node: NodeId) -> bool {
+        let record = self.key_queues.first_waiting(id).and_then(|place| self.inboxes.record_at((id.0, place)));
+        let holders = record.and_then(|record| self.images.holders_of(record));
+        holders.into_iter().flatten().any(|holder| holder.address.node == node)
+    }
+
+    /// Ends every record: tells the keys what has become of their leases, and forgets idle keys.
+    pub(crate) fn settle_keys(&mut self, record: &RecordBody) {
+        let is_expiry = matches!(record, RecordBody::ChangeInbox(change, _) if matches!(change.body, InboxAction::EnforceLimits { .. }));
+        key_order::follow_leases(self, is_expiry);
+        self.key_queues.forget_idle(self.log_time);
     }
 
     /// Removes an image unless it is fresh. Returns whether it did.
