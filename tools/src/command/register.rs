@@ -33,8 +33,7 @@ images is postponed by ten minutes, and a shorter retention needs --yes.
 
 Examples:
   helio register gallery archive
-  helio register detect --pool --retain-for 7d --retain-bytes 2T
-  helio register track --pool --order-by origin
+  helio register track --pool --order-by origin --retain-for 7d --retain-bytes 2T
   helio register preview --ttl 2d --max-bytes 500G --when-full drop-oldest
 
 Manual: docs/guides/workers.md, docs/guides/history.md, docs/operate/security.md")]
