@@ -47,6 +47,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
             ("GET /v1/audit", 403),
             (&format!("POST {acknowledgement}"), 403),
             ("POST /v1/inboxes/gallery/claim", 403),
+            ("POST /v1/inboxes/gallery/standby?receiver=spare", 403),
             ("PUT /v1/inboxes/gallery/rules?max_images=1", 403),
             ("PUT /v1/pools/detect/leases/0000000000000001", 403),
             (&format!("POST /v1/pools/detect/images/1/done?inbox={pool}"), 403),

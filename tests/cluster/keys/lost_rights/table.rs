@@ -122,6 +122,7 @@ fn inboxes() -> Vec<Route> {
         route(Reading, "GET /v1/inboxes/{name}/{place}").sent_as("GET {inbox}/6"),
         route(Reading, "GET /v1/inboxes/{name}/{place}/thumbnail").sent_as("GET {inbox}/6/thumbnail"),
         route(Reading, "POST /v1/inboxes/{name}/claim").sent_as("POST {inbox}/claim"),
+        route(Reading, "POST /v1/inboxes/{name}/standby").sent_as("POST {inbox}/standby?receiver=spare"),
         route(Sending, "POST /v1/inboxes/{name}/replay").sent_as("POST {inbox}/replay?{way}").headers(KEYED).body("{}"),
         route(Reading, "POST /v1/inboxes/{name}/ack").sent_as("POST {inbox}/ack?{proof 6}"),
         route(Reading, "POST /v1/inboxes/{name}/drop").sent_as("POST {inbox}/drop?{inbox id}&upto=7"),
