@@ -66,11 +66,12 @@ def test_motion_is_measured_for_each_camera(cluster):
     }
     [script] = re.findall(r"```console\n(.*?)```", (ROOT / "net/python/examples/README.md").read_text(), re.S)
     still = "helio send tools/images/coffee.png --from yard --to track\n"
-    script = script.replace("helio send", still + "helio send").replace("python3", still + "python3")
+    key = "helio keys client motion --receive track --send-to tracked --out ~/motion.pem\nHELIO_KEY=~/motion.pem "
+    script = script.replace("helio send", still + "helio send").replace("python3", still + key + "python3")
     subprocess.run(["bash", "-ec", script], cwd=ROOT, env=environment, check=True, timeout=4 * TIMEOUT)
 
     def motion(camera):
         return [image["labels"]["motion"] for image in cluster.images("tracked") if image["origin"] == camera]
 
-    assert motion("yard") == ["unknown", "0.0"]
+    assert motion("yard") == ["unknown", "0"]
     assert motion("gate")[0] == "unknown" and float(motion("gate")[1]) > 0.05
