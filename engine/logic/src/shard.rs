@@ -863,6 +863,7 @@ impl ShardStages {
                 self.query_unclaimed(cx, images);
             }
             CoreNote::Wanted { objects } => self.holder.on_wanted(cx, &objects),
+            CoreNote::Decided { images } => self.holder.on_decided(&images, cx.now),
             CoreNote::Finished { images } => self.holder.on_finished(cx, &images),
             CoreNote::HoldersReply { image, index, holders } => {
                 self.holder.on_holders(cx, image, index, holders.as_deref().unwrap_or_default());

@@ -296,6 +296,7 @@ fn failure_of(mutant: Mutant, seed: u64, planted: Mutant) -> Option<Violation> {
             try_planned(WorldPlan::quiet(seed, 3), scheduled, |run| run.take_back_follows_at_once(CopyLoss::ChunkFiles))
                 .err()
         }
+        Mutant::FreeByOldState => try_planned(WorldPlan::quiet(seed, 5), scheduled, Run::lagging_node_takes_back).err(),
         Mutant::RejoinUncounted => {
             try_planned(WorldPlan::quiet(seed, 3), scheduled, |run| run.take_back_follows_at_once(CopyLoss::Rejoin))
                 .err()

@@ -94,3 +94,10 @@ fn take_back_waits_until_the_cluster_knows_what_it_has_lost() {
         }
     }
 }
+
+#[test]
+fn node_that_lags_keeps_what_it_has_taken_back() {
+    for seed in 1..=10 {
+        world(seed, 5).lagging_node_takes_back();
+    }
+}

@@ -481,6 +481,9 @@ impl GroupMember {
         self.duties.update_leadership(&self.state, after.is_serving, cx.now);
         changed |= self.restore_detector.turn(&self.state, &self.manager, cx.now);
         changed |= self.pending_revocations.on_applied(self.state.applied(), after.last);
+        if self.claims.is_sending_all_claims() {
+            self.queries.forget_unclaimed();
+        }
         self.queries.advance_barrier(cx, &self.state);
         self.resume_descriptions(cx);
         changed || before.leader != after.leader || before.role != after.role

@@ -472,14 +472,19 @@ impl HolderStage {
         images
     }
 
+    /// What is unclaimed of these images will probably be freed. If the start found it, its cleanup goes on.
+    pub fn on_decided(&mut self, images: &[ImageId], now: Now) {
+        let is_from_start = |(_, known): (_, &StoredObject)| known.claim == LogIndex(0) && known.ingest.is_none();
+        if images.iter().any(|&image| self.objects_of(image).any(is_from_start)) {
+            self.startup_cleanup.prolong(now.mono);
+        }
+    }
+
     /// These images are decided, and no record names this core for what is unclaimed here.
     pub fn on_finished(&mut self, cx: &mut Context<'_>, images: &[ImageId]) {
         for &image in images {
             let objects_of = self.objects_of(image).filter(|(_, known)| known.claim == LogIndex(0));
             for object in objects_of.map(|(object, _)| object).collect::<Vec<_>>() {
-                if self.objects[&object].ingest.is_none() {
-                    self.startup_cleanup.prolong(cx.now.mono);
-                }
                 self.drop_object(cx, object);
             }
         }

@@ -923,7 +923,12 @@ pub enum CoreNote {
         /// Empty if the image is damaged; `None` if no receiver of the record waits for it any more.
         holders: Option<Vec<Holder>>,
     },
-    /// From core 0, the answer to `Unclaimed`: no later record can name these images.
+    /// From core 0, in answer to `Unclaimed`: these are decided. `Finished` follows, if a read barrier confirms that.
+    Decided {
+        /// Their ids.
+        images: Vec<ImageId>,
+    },
+    /// From core 0, after `Decided`: no record that was committed by then counts on this core's bytes.
     Finished {
         /// Their ids.
         images: Vec<ImageId>,

@@ -180,6 +180,8 @@ mutants! {
     ErrorIsCorruption = "error-is-rot",
     /// A holder that cannot read a chunk answers that it does not have it (P10).
     ErrorIsNotHeld = "error-is-not-held",
+    /// A node that lags frees unclaimed bytes, on which the leader may count already (P10).
+    FreeByOldState = "free-by-old-state",
     /// The chunks in files that a start cannot read count as lost (P10).
     UnscannedIsLost = "unscanned-is-lost",
     /// One failed read of the log or of a snapshot has it replaced (P10).

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use heliograph::administering::losses::{CoreQueries, LossSurvey, MissingImages, is_up};
+use logic::io::limits::REPORT_INTERVAL;
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{CoreAddress, CoreId, ImageId, ObjectId, RequestId};
 use proto::limits::CHUNK_BYTES_MAX;
@@ -72,6 +73,32 @@ impl Run {
         assert_eq!(self.settle().damaged, 0, "images without bytes arrived");
     }
 
+    /// The images are given once, to a node whose log does not say yet that they are lost. Needs five nodes.
+    pub fn lagging_node_takes_back(&mut self) {
+        self.until_all_take_part();
+        self.set_copies(1);
+        let holder = self.keep_images(4);
+        let disks = self.node(holder).cores.clone();
+        self.world.crash(holder, Fault::Kill);
+        self.pass(Duration::from_secs(5));
+        let leader = self.world.leader().expect("a majority runs");
+        let nodes = self.world.nodes();
+        let lagging = *nodes.iter().find(|node| ![holder, leader].contains(node)).expect("there are five");
+        let lag = self.fault_random.duration(REPORT_INTERVAL, 2 * REPORT_INTERVAL);
+        for &node in nodes.iter().filter(|node| **node != lagging) {
+            self.world.clog(node, lagging, lag);
+        }
+        self.world.empty(holder, true);
+        assert!(self.world.rejoin(holder));
+        self.eventually("the images are lost", |run| run.world.checks.state().images().damaged() > 0);
+        let lost = self.world.checks.state().images().lost_after(ImageId::default());
+        self.offer(CoreAddress { node: lagging, core: CoreId(0) }, &disks, lost);
+        self.pass(Duration::from_secs(5));
+        self.world.heal_network();
+        self.set_receivers_away(false);
+        assert_eq!(self.settle().damaged, 0, "images without bytes arrived");
+    }
+
     /// As `helio cluster take-back`, at one core. It offers an image that nobody misses, too.
     pub(crate) fn take_back(&mut self, disks: &[CoreDisk]) {
         let nodes = self.world.nodes();
@@ -83,7 +110,11 @@ impl Run {
         for is_stranded in [false, true] {
             offered.extend(self.list(at, is_stranded).unwrap_or_default());
         }
-        for object @ ObjectId { image, fingerprint } in offered {
+        self.offer(at, disks, offered);
+    }
+
+    fn offer(&mut self, at: CoreAddress, disks: &[CoreDisk], objects: Vec<ObjectId>) {
+        for object @ ObjectId { image, fingerprint } in objects {
             let Some(disk) = disks.iter().find(|disk| disk.has(object)) else {
                 continue;
             };

@@ -1,14 +1,15 @@
 //! The read barrier: some queries need a state with everything that was committed when they came. Otherwise
-//! acknowledged images would come again, a new name or key would be unknown, and images would be missed.
+//! acknowledged images would come again, a new name or key would be unknown, images would be missed, and a core would
+//! free a copy that the leader counts on.
 //!
 //! So these queries wait for an empty `Probe` in the log (a read through the log, as in section 6.4 of Ongaro's thesis,
 //! without its shortcuts). Only one barrier is under way at a time. It serves every query that came before it was
 //! requested; the others wait for the next one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::client::ClientRequest;
-use proto::ids::{CoreId, LogIndex, RequestId};
+use proto::ids::{CoreId, ImageId, LogIndex, RequestId};
 
 use super::requester::Requester;
 use crate::io::events::ConnId;
@@ -29,6 +30,14 @@ pub(super) struct BarrierWaiter {
 pub(super) struct Waiters {
     pub conns: BTreeMap<ConnId, BarrierWaiter>,
     pub cores: SmallMap<CoreId, u64>, // the round of each core that asks for the grants
+    /// Decided images that a core stores without a claim. Each is one of its undecided objects, which are bounded.
+    pub unclaimed: SmallMap<CoreId, BTreeSet<ImageId>>,
+}
+
+impl Waiters {
+    fn is_empty(&self) -> bool {
+        self.conns.is_empty() && self.cores.is_empty() && self.unclaimed.is_empty()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -64,10 +73,15 @@ impl ReadBarrier {
         self.current.conns.remove(&conn);
     }
 
+    /// Drops the questions about unclaimed images. The cores ask again.
+    pub fn forget_unclaimed(&mut self) {
+        self.next.unclaimed.clear();
+        self.current.unclaimed.clear();
+    }
+
     /// Starts the next barrier if queries wait and none is under way. Returns whether the caller must request it.
     pub fn begin(&mut self) -> bool {
-        let is_due = matches!(self.progress, BarrierProgress::Idle)
-            && !(self.next.conns.is_empty() && self.next.cores.is_empty());
+        let is_due = matches!(self.progress, BarrierProgress::Idle) && !self.next.is_empty();
         if is_due {
             self.current = std::mem::take(&mut self.next);
             self.progress = BarrierProgress::Requested;

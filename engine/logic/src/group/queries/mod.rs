@@ -78,9 +78,15 @@ impl Queries {
                 if !objects.is_empty() {
                     cx.notify(core, CoreNote::Wanted { objects });
                 }
-                if !images.is_empty() {
-                    cx.notify(core, CoreNote::Finished { images });
+                if images.is_empty() {
+                    return;
                 }
+                if Mutant::FreeByOldState.is_planted() {
+                    return cx.notify(core, CoreNote::Finished { images });
+                }
+                // A record that is not applied here may name this core, or say that the other copies are lost.
+                self.barrier.next.unclaimed.entry(core).or_default().extend(&images);
+                cx.notify(core, CoreNote::Decided { images });
             }
             CoreNote::HoldersQuery { image, index } => {
                 let images = state.images();
@@ -196,9 +202,18 @@ impl Queries {
         }
     }
 
+    /// The cores may lack claims, so they must not hear that an image is finished.
+    pub fn forget_unclaimed(&mut self) {
+        self.barrier.forget_unclaimed();
+    }
+
     /// Answers the queries whose read barrier is applied, and requests one for the others.
     pub fn advance_barrier(&mut self, cx: &mut Context<'_>, state: &State) {
-        let Waiters { conns, cores } = self.barrier.take_ready(state.applied());
+        let Waiters { conns, cores, unclaimed } = self.barrier.take_ready(state.applied());
+        for (core, images) in unclaimed {
+            let images = images.into_iter().filter(|&image| state.images().lost_record_of(image).is_none()).collect();
+            cx.notify(core, CoreNote::Finished { images });
+        }
         for (core, round) in cores {
             cx.notify(core, CoreNote::GrantsReply { round, grants: Arc::clone(state.keys().grants()) });
         }
