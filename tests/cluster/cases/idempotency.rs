@@ -53,3 +53,20 @@ fn images_do_not_wait_for_their_keys_and_keep_their_order_whatever_those_stand_f
     texts[2..].sort(); // An image without a key has another session, and so no order among the others.
     assert_eq!(texts, ["earlier", "taken", "1", "2", "3", "4"]);
 }
+
+#[test]
+fn image_that_is_repeated_while_under_way_lets_no_later_one_overtake() {
+    let cluster = cluster();
+    let options = cluster.options(Routing::Home, TIMEOUT);
+    Client::new(options.clone()).unwrap().register("gallery").unwrap();
+    let sender = Sender::connect(options, "camera").unwrap();
+    for round in 0..5 {
+        let small = |name: &str| image(name).idempotency_key(format!("{name} {round}"));
+        let large = Image::from_bytes(vec![7; 3 << 20], "a.png").to(["gallery"]).idempotency_key(format!("{round}"));
+        let pending = [small("ahead"), small("twice"), large, small("twice"), small("last")]
+            .map(|image| sender.start(image).unwrap());
+        let [_, first, large, again, last] = pending.map(|pending| pending.wait().unwrap());
+        assert_eq!(again.image, first.image);
+        assert!([first.index, large.index, last.index].is_sorted());
+    }
+}

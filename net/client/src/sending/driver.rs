@@ -117,6 +117,8 @@ pub(crate) struct SenderDriver {
     running: BTreeMap<RequestKey, Box<SubmittedImage>>,
     /// Those of `running` that have no id yet, and all after them, in their order.
     held: VecDeque<ImageJob>,
+    /// For the secret of each idempotency key in `running`, the last image with it.
+    last_with_key: BTreeMap<u128, RequestKey>,
     opening: BTreeMap<RequestKey, KeyWaiter>,
     buffer: Vec<u8>,
     /// The memory of the last bundle's body. Fresh memory would cost a page fault for each small image.
@@ -141,6 +143,7 @@ impl SenderDriver {
             shared,
             running: BTreeMap::new(),
             held: VecDeque::new(),
+            last_with_key: BTreeMap::new(),
             opening: BTreeMap::new(),
             buffer: Vec::new(),
             bundle_body: Vec::new(),
@@ -186,9 +189,15 @@ impl SenderDriver {
                 self.shared.lock().connections += u64::from(matches!(input, ConnectionInput::Connected { .. }));
                 self.step(SenderInput::Connection(input)).await;
             }
-            DriverInput::Command(SenderCommand::Submit(job, image)) => {
-                if let Numbering::Opening(secret) = image.numbering {
-                    self.session.take(self.io.now(), SenderInput::OpenKey { key: job.key, secret }, &mut self.actions);
+            DriverInput::Command(SenderCommand::Submit(job, mut image)) => {
+                let earlier =
+                    image.numbering.key_secret().and_then(|secret| self.last_with_key.insert(secret, job.key));
+                match (&image.numbering, earlier) {
+                    (&Numbering::Opening(secret), Some(earlier)) => {
+                        image.numbering = Numbering::Repeating(secret, earlier)
+                    }
+                    (&Numbering::Opening(secret), None) => self.open_key(job.key, secret),
+                    _ => {}
                 }
                 self.running.insert(job.key, image);
                 self.held.push_back(job);
@@ -267,12 +276,23 @@ impl SenderDriver {
         }
     }
 
-    /// Gives the session the images whose turn it is. Returns whether there were any.
+    fn open_key(&mut self, key: RequestKey, secret: u128) {
+        self.session.take(self.io.now(), SenderInput::OpenKey { key, secret }, &mut self.actions);
+    }
+
+    /// Gives the session the images whose turn it is. Returns whether it got anything to do.
     fn release_held(&mut self) -> bool {
         let mut has_released = false;
         while self.failure.is_none()
             && let Some(job) = self.held.pop_front()
         {
+            if let Some(&Numbering::Repeating(secret, earlier)) = self.running.get(&job.key).map(|it| &it.numbering)
+                && !self.running.contains_key(&earlier)
+            {
+                self.running.get_mut(&job.key).expect("found above").numbering = Numbering::Opening(secret);
+                self.open_key(job.key, secret);
+                has_released = true;
+            }
             let Some(image) = self.running.get_mut(&job.key) else { continue };
             let Some((keyed, input)) = image.numbering.advance() else {
                 self.held.push_front(job);
@@ -457,6 +477,10 @@ impl SenderDriver {
             self.running.insert(key, image);
             return;
         };
+        if let Some(secret) = image.numbering.key_secret().filter(|secret| self.last_with_key.get(secret) == Some(&key))
+        {
+            self.last_with_key.remove(&secret);
+        }
         let is_decided = matches!(outcome, Ok(_) | Err(SendError::Refused { refusal: Refusal::DifferentBytes, .. }));
         if image.numbering.awaits_answer() && !is_decided {
             self.session.on_key_failed();

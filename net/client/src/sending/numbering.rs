@@ -5,10 +5,12 @@
 //!               '--it was used--> Recalling --it has no image--------^
 //! ```
 //! Later images wait behind one that has no id yet, which keeps their order. Their keys are opened meanwhile, so many
-//! share a commit.
+//! share a commit. But a key that an unfinished image has is opened only after that one (`Repeating`). Otherwise both
+//! would get one id, and the image that names the second as its predecessor could overtake those between them.
 
 use proto::refusal::Refusal;
 
+use crate::connecting::actions::RequestKey;
 use crate::error::SendError;
 use crate::sending::events::{KeyedId, PoolInput};
 use crate::sending::identity::OpenKey;
@@ -32,6 +34,8 @@ pub(crate) enum Numbering {
     Session(Option<PoolInput>),
     Track(KeyedId),
     Key(KeyedId),
+    /// The image with this handle has the key with this secret, too, and must finish first.
+    Repeating(u128, RequestKey),
     /// The key with this secret is being opened.
     Opening(u128),
     Opened(OpenKey),
@@ -45,6 +49,7 @@ impl Numbering {
         match self {
             Numbering::Session(_) | Numbering::Track(_) => None,
             Numbering::Key(KeyedId { secret, .. })
+            | Numbering::Repeating(secret, _)
             | Numbering::Opening(secret)
             | Numbering::Opened(OpenKey { secret, .. })
             | Numbering::Recalling(OpenKey { secret, .. }) => Some(*secret),
@@ -60,7 +65,7 @@ impl Numbering {
     pub(crate) fn advance(&mut self) -> Option<(Option<KeyedId>, Option<PoolInput>)> {
         let keyed = match *self {
             Numbering::Session(ref mut input) => return Some((None, input.take())),
-            Numbering::Opening(_) | Numbering::Recalling(_) => return None,
+            Numbering::Repeating(..) | Numbering::Opening(_) | Numbering::Recalling(_) => return None,
             Numbering::Track(keyed) | Numbering::Key(keyed) => keyed,
             Numbering::Opened(key) if key.was_used() => {
                 *self = Numbering::Recalling(key);

@@ -286,7 +286,7 @@ impl AsyncSender {
         let waits_for_key = match numbering {
             Numbering::Opening(_) => under_way == 1,
             Numbering::Opened(key) => key.was_used(),
-            Numbering::Session(_) | Numbering::Track(_) | Numbering::Key(_) | Numbering::Recalling(_) => false,
+            _ => false,
         };
         let (starter, answer) = waits_for_key.then(oneshot::channel).unzip();
         let Outgoing { fingerprint, seals, .. } = image;
