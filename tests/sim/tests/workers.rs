@@ -1,6 +1,6 @@
 //! Workers under faults.
 
-use sim::faults::Fault;
+use sim::faults::{Fault, FaultMask};
 use sim::mutants::{SEEDS_MAX, WorkerMutant, with_worker_mutant};
 use sim::scenario::{Run, RunLimits};
 use sim::shrink::try_run;
@@ -16,9 +16,13 @@ fn every_mutant_of_the_worker_is_caught() {
         (WorkerMutant::SuspectInCompany, "is not alone"),
         (WorkerMutant::RunsOutOfTurn, "out of turn"),
     ] {
-        let limits = RunLimits { pools: true, order: mutant == WorkerMutant::RunsOutOfTurn, ..RunLimits::FULL };
+        let mut limits = RunLimits { pools: true, ..RunLimits::FULL };
+        if mutant == WorkerMutant::RunsOutOfTurn {
+            // Without faults of the cluster, workers lease further ahead.
+            limits = RunLimits { order: true, mask: FaultMask::NONE, ..limits };
+        }
         // Few seeds have an outage at that moment. Beginning with a known one only saves time.
-        let first = if mutant == WorkerMutant::OutageCommits { 96 } else { 1 };
+        let first = if mutant == WorkerMutant::OutageCommits { 278 } else { 1 };
         let caught = (first..first + SEEDS_MAX)
             .find_map(|seed| Some(seed).zip(with_worker_mutant(mutant, || try_run(seed, limits)).err()));
         let (seed, failure) = caught.unwrap_or_else(|| panic!("{mutant:?} is not caught"));
