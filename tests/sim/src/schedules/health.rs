@@ -105,7 +105,9 @@ impl Run {
             let holders = state.images().holders_of(record).filter(|holders| !holders.is_empty())?;
             let is_sound =
                 |at: &CoreAddress| self.world.nodes[&at.node].has_sound(at.core, ObjectId { image, fingerprint });
-            Some((record, holders.iter().map(|holder| holder.address).filter(is_sound).map(|at| at.node).collect()))
+            // A node that has rejoined does not count for its former self, even if it was given the bytes.
+            let living = holders.iter().filter(|it| state.members().incarnation_of(it.address.node) == it.incarnation);
+            Some((record, living.map(|holder| holder.address).filter(is_sound).map(|at| at.node).collect()))
         };
         self.world.checks.history.needed.keys().filter_map(copies_of).collect()
     }
