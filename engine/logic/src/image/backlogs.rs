@@ -1,6 +1,6 @@
 //! Detects holders that fall behind one ingest. While a home is among them, its images are spread over all nodes by
-//! their ids; for another holder, only the further copies are. Only a late holder counts: on a
-//! saturated network, spreading would add bytes.
+//! their ids; for another holder, only the further copies are. Only a late holder counts: on a saturated network,
+//! spreading would add bytes.
 
 use std::time::Duration;
 

@@ -192,12 +192,11 @@ impl SenderDriver {
             DriverInput::Command(SenderCommand::Submit(job, mut image)) => {
                 let earlier =
                     image.numbering.key_secret().and_then(|secret| self.last_with_key.insert(secret, job.key));
-                match (&image.numbering, earlier) {
-                    (&Numbering::Opening(secret), Some(earlier)) => {
-                        image.numbering = Numbering::Repeating(secret, earlier)
+                if let Numbering::Opening(secret) = image.numbering {
+                    match earlier {
+                        Some(earlier) => image.numbering = Numbering::Repeating(secret, earlier),
+                        None => self.open_key(job.key, secret),
                     }
-                    (&Numbering::Opening(secret), None) => self.open_key(job.key, secret),
-                    _ => {}
                 }
                 self.running.insert(job.key, image);
                 self.held.push_back(job);

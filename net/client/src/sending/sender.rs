@@ -286,7 +286,11 @@ impl AsyncSender {
         let waits_for_key = match numbering {
             Numbering::Opening(_) => under_way == 1,
             Numbering::Opened(key) => key.was_used(),
-            _ => false,
+            Numbering::Session(_)
+            | Numbering::Track(_)
+            | Numbering::Key(_)
+            | Numbering::Repeating(..)
+            | Numbering::Recalling(_) => false,
         };
         let (starter, answer) = waits_for_key.then(oneshot::channel).unzip();
         let Outgoing { fingerprint, seals, .. } = image;

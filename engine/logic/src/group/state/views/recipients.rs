@@ -2,7 +2,6 @@
 //! resolves them; applying the record only checks that no route has changed since.
 
 use std::borrow::Cow;
-
 use std::sync::Arc;
 
 use proto::checksum::crc64;
