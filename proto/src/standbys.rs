@@ -13,8 +13,10 @@ pub struct StandbyReceiver {
     pub name: String,
     /// Tells it from the others, as `HOST:PID` does. The rules for a worker's name apply.
     pub receiver: String,
-    /// It has had its turn, and says that it is still alive. Only a receiver whose connection a gateway holds does so.
+    /// It has had its turn, and asks whether it may keep it. Only a receiver whose connection a gateway holds does so.
     pub is_active: bool,
+    /// That gateway asks, which does not show that the receiver is alive.
+    pub is_by_gateway: bool,
 }
 
 /// Answers `ClientRequest::StandBy`.

@@ -43,6 +43,13 @@ def results_of(scenario, key):
     return [tag for tag in scenario.results() if tag[0] == key]
 
 
+def standbys(scenario):
+    """The processes that stand by."""
+    lines = scenario.cluster.run("list", scenario.receiver, "--json").splitlines()
+    [inbox] = [json.loads(line) for line in lines if f'"{scenario.receiver}"' in line]
+    return [int(name.rsplit(":")[-1].split("#")[0]) for name in inbox["standbys"]]
+
+
 def beginnings(scenario):
     return sorted(tag for tag, _, begins, _ in turns(scenario) if begins)
 
@@ -172,10 +179,6 @@ def test_batch_has_several_images_of_a_key_in_their_order(scenario):
 def test_standby_takes_over_after_an_end_and_after_silence(scenario):
     scenario.allow("--receive", scenario.receiver)
 
-    def standbys():
-        [line] = [json.loads(line) for line in scenario.cluster.run("list", scenario.receiver, "--json").splitlines() if f'"{scenario.receiver}"' in line]
-        return line["standbys"]
-
     def takes_over(name, seconds):
         began = time.monotonic()
         scenario.receives(name)
@@ -184,20 +187,39 @@ def test_standby_takes_over_after_an_end_and_after_silence(scenario):
     first = scenario.start_receiver(standby="first")
     scenario.receives("image0")
     second = scenario.start_receiver(standby="second")
-    scenario.until("one that stands by", lambda: len(standbys()) == 1)
+    scenario.until("one that stands by", lambda: len(standbys(scenario)) == 1)
     pause(AFTER_END_SECONDS + 2)
-    equal(standbys()[0].rsplit(":")[-1].split("#")[0], str(second.pid))
+    equal(standbys(scenario), [second.pid])
     first.kill()
     takes_over("image1", AFTER_END_SECONDS)
 
     scenario.start_receiver(standby="third")
-    scenario.until("one that stands by", lambda: len(standbys()) == 1)
+    scenario.until("one that stands by", lambda: len(standbys(scenario)) == 1)
     second.send_signal(signal.SIGSTOP)
     takes_over("image2", AFTER_SILENCE_SECONDS)
     second.send_signal(signal.SIGCONT)
-    scenario.until("one of the two stands by again", lambda: len(standbys()) == 1)
+    scenario.until("one of the two stands by again", lambda: len(standbys(scenario)) == 1)
     scenario.receives("image3")
     equal(scenario.received(), numbered(4))
+
+
+@pytest.mark.workers(MODULES, has_own_cluster=True, nodes=3)
+def test_standby_replaces_a_receiver_that_froze_before_the_leader_changed_and_keeps_the_inbox(scenario):
+    scenario.allow("--receive", scenario.receiver)
+    cluster = scenario.cluster
+    leader = json.loads(cluster.run("status", "--json"))["leader"]
+    first = scenario.start_receiver(standby="first", addresses=cluster.urls[leader % 3])
+    scenario.receives("image0")
+    scenario.start_receiver(standby="second")
+    scenario.until("one that stands by", lambda: standbys(scenario))
+    first.send_signal(signal.SIGSTOP)
+    cluster.stop([leader], signal.SIGKILL)
+    cluster.start_node(leader)
+    scenario.receives("image1")
+    first.send_signal(signal.SIGCONT)
+    scenario.until("the thawed one stands by", lambda: standbys(scenario) == [first.pid])
+    scenario.receives("image2")
+    equal(scenario.received(), numbered(3))
 
 
 @pytest.mark.workers(("command",))

@@ -36,8 +36,8 @@ export class Claim {
   readonly #onEvent: (hasEnded: boolean) => void;
   readonly #stop = new AbortController();
   #answer: Answer | undefined;
-  /** Names the inbox, once it is known. */
-  #query = "";
+  /** Names the receiver if it stood by, and the inbox once that is known. */
+  readonly #query: URLSearchParams;
   /** Images may begin between these times. */
   #from = 0;
   #until = 0;
@@ -48,11 +48,12 @@ export class Claim {
   #wake = (): void => undefined;
 
   /** `onEvent` is called with false for each confirmation, and with true when the claim has ended. */
-  constructor(transport: Transport, outages: Outages, path: string, onEvent: (hasEnded: boolean) => void) {
+  constructor(transport: Transport, outages: Outages, path: string, standby: string | undefined, onEvent: (hasEnded: boolean) => void) {
     // Behind some proxies every claim fails and the receiver still works, so only `check` reports an outage.
     this.#transport = transport.observed({ onProgress: () => outages.onProgress(false), onFailure: (failure) => outages.waitsOut(failure) });
     this.#outages = outages;
     this.#path = path;
+    this.#query = new URLSearchParams(standby ? { receiver: standby } : {});
     this.#onEvent = onEvent;
     this.#keep().catch((error: unknown) => {
       if (this.#stop.signal.aborted) return;
@@ -114,9 +115,10 @@ export class Claim {
   /** Claims the inbox, and returns when the claim is lost, or should move to another gateway. */
   async #listen(retries: Retries): Promise<void> {
     if (this.#until < Infinity) this.#permit(performance.now() + HELD_BACK_MS, Infinity);
+    const path = `${this.#path}/claim?${this.#query.toString()}`.replace(/\?$/, "");
     let answer: Answer;
     try {
-      answer = this.#answer = await this.#transport.once("POST", `${this.#path}/claim${this.#query}`, { signal: this.#stop.signal });
+      answer = this.#answer = await this.#transport.once("POST", path, { signal: this.#stop.signal });
       if (this.#stop.signal.aborted) answer.close();
     } catch (error) {
       const { status } = ours(error);
@@ -144,9 +146,10 @@ export class Claim {
       retries.onProgress();
       const now = performance.now();
       const hasLapsed = 0 < this.#until && this.#until < now;
-      const isShared = facts.waiting > 0 && !this.#query;
+      const isShared = facts.waiting > 0 && !this.#query.has("inbox");
       this.#hasNews ||= facts.last !== last;
-      [last, this.#query, this.#failure] = [facts.last, `?inbox=${facts.inbox}`, undefined];
+      this.#query.set("inbox", facts.inbox);
+      [last, this.#failure] = [facts.last, undefined];
       this.#permit(hasLapsed || isShared ? now + SETTLE_MS : this.#from, now + CONFIRMED_MS);
       this.#onEvent(false);
       if (answer.isLeftBehind) return;

@@ -171,12 +171,13 @@ export class Heliograph {
    */
   async receive(name: string, handle: (image: Image) => unknown, receiving: Receiving = {}): Promise<number> {
     let count = 0;
-    const receive = () => this.#receive(name, handle, receiving, () => count++);
+    const receive = (standby?: string) => this.#receive(name, handle, receiving, () => count++, standby);
     await (receiving.standby ? standBy(this.#door, name, receiving.signal, receive) : receive());
     return count;
   }
 
-  async #receive(name: string, handle: (image: Image) => unknown, { forever = true, signal }: Receiving, onHandled: () => void): Promise<void> {
+  async #receive(name: string, handle: (image: Image) => unknown, receiving: Receiving, onHandled: () => void, standby?: string): Promise<void> {
+    const { forever = true, signal } = receiving;
     let toldAt = Date.now();
     let done: Image | undefined, told: Image | undefined;
     const outages = new Outages(this.#door, `receiver ${name}`, forever, signal);
@@ -193,7 +194,7 @@ export class Heliograph {
     };
     if (signal?.aborted) return;
     // While a handler runs for long, a successor must not get the images before it again.
-    const claim = new Claim(this.#door, outages, inbox(name), (hasEnded) => {
+    const claim = new Claim(this.#door, outages, inbox(name), standby, (hasEnded) => {
       const image = done;
       if (!image || image === told || (!hasEnded && Date.now() - toldAt <= ACKNOWLEDGE_MS)) return;
       if (!readsOf.get(image)!.isClear(image.place) || !lateReads.isClear) return;

@@ -11,7 +11,7 @@ import type { Transport } from "./transport.js";
 const [ASK_MS, ALIVE_MS] = [500, 2000];
 
 /** Runs `receive` in each turn, until that returns or `signal` aborts. */
-export function standBy(transport: Transport, name: string, signal: AbortSignal | undefined, receive: () => Promise<void>): Promise<void> {
+export function standBy(transport: Transport, name: string, signal: AbortSignal | undefined, receive: (ownName: string) => Promise<void>): Promise<void> {
   return withName(undefined, async (ownName) => {
     const path = `/v1/inboxes/${encodeURIComponent(name)}/standby?receiver=${encodeURIComponent(ownName)}`;
     const outages = new Outages(transport, `the standby of ${name}`, true, signal);
@@ -19,7 +19,7 @@ export function standBy(transport: Transport, name: string, signal: AbortSignal 
       const ended = new AbortController();
       void sayAlive(transport, path, ended.signal);
       try {
-        return await receive();
+        return await receive(ownName);
       } catch (error) {
         if (!(error instanceof SupersededError)) throw error;
         warn(`another receiver has taken over ${name}, so ${ownName} stands by again`);
@@ -43,7 +43,7 @@ async function waitForTurn(transport: Transport, outages: Outages, path: string,
   return false;
 }
 
-/** A gateway keeps the claim of a frozen receiver, so only these requests tell the two apart. */
+/** Without these requests the receiver counts as frozen, and loses its claim. */
 async function sayAlive(transport: Transport, path: string, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
     const asked = transport.once("POST", `${path}&active=true`, { silenceMs: ALIVE_MS, signal });

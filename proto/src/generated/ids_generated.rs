@@ -3472,6 +3472,7 @@ impl<'a> Standby<'a> {
   pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
   pub const VT_RECEIVER: ::flatbuffers::VOffsetT = 6;
   pub const VT_ACTIVE: ::flatbuffers::VOffsetT = 8;
+  pub const VT_BY_GATEWAY: ::flatbuffers::VOffsetT = 10;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -3485,6 +3486,7 @@ impl<'a> Standby<'a> {
     let mut builder = StandbyBuilder::new(_fbb);
     if let Some(x) = args.receiver { builder.add_receiver(x); }
     if let Some(x) = args.name { builder.add_name(x); }
+    builder.add_by_gateway(args.by_gateway);
     builder.add_active(args.active);
     builder.finish()
   }
@@ -3511,6 +3513,13 @@ impl<'a> Standby<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(Standby::VT_ACTIVE, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn by_gateway(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Standby::VT_BY_GATEWAY, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Standby<'_> {
@@ -3522,6 +3531,7 @@ impl ::flatbuffers::Verifiable for Standby<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("receiver", Self::VT_RECEIVER, true)?
      .visit_field::<bool>("active", Self::VT_ACTIVE, false)?
+     .visit_field::<bool>("by_gateway", Self::VT_BY_GATEWAY, false)?
      .finish();
     Ok(())
   }
@@ -3530,6 +3540,7 @@ pub struct StandbyArgs<'a> {
     pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub receiver: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub active: bool,
+    pub by_gateway: bool,
 }
 impl<'a> Default for StandbyArgs<'a> {
   #[inline]
@@ -3538,6 +3549,7 @@ impl<'a> Default for StandbyArgs<'a> {
       name: None, // required field
       receiver: None, // required field
       active: false,
+      by_gateway: false,
     }
   }
 }
@@ -3558,6 +3570,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> StandbyBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_active(&mut self, active: bool) {
     self.fbb_.push_slot::<bool>(Standby::VT_ACTIVE, active, false);
+  }
+  #[inline]
+  pub fn add_by_gateway(&mut self, by_gateway: bool) {
+    self.fbb_.push_slot::<bool>(Standby::VT_BY_GATEWAY, by_gateway, false);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> StandbyBuilder<'a, 'b, A> {
@@ -3582,6 +3598,7 @@ impl ::core::fmt::Debug for Standby<'_> {
       ds.field("name", &self.name());
       ds.field("receiver", &self.receiver());
       ds.field("active", &self.active());
+      ds.field("by_gateway", &self.by_gateway());
       ds.finish()
   }
 }

@@ -19,7 +19,7 @@ const KEY: u64 = u64::MAX - 5;
 const WORKER: u64 = u64::MAX - 6;
 
 pub(super) fn standby() -> StandbyReceiver {
-    StandbyReceiver { name: "gallery".into(), receiver: "spare:7".into(), is_active: true }
+    StandbyReceiver { name: "gallery".into(), receiver: "spare:7".into(), is_active: true, is_by_gateway: false }
 }
 
 pub(super) fn standbys() -> Standbys {
@@ -42,6 +42,10 @@ pub(super) fn requests() -> Vec<ClientRequest> {
         ClientRequest::Bundle(bundle),
         ClientRequest::StandBy { request: REQUEST, standby: Some(standby()) },
         ClientRequest::StandBy { request: REQUEST, standby: None },
+        ClientRequest::StandBy {
+            request: REQUEST,
+            standby: Some(StandbyReceiver { is_by_gateway: true, ..standby() }),
+        },
     ]
 }
 

@@ -423,7 +423,9 @@ impl AsyncClient {
     pub async fn stand_by(&mut self, name: &str, receiver: &str, timeout: Duration) -> Result<bool, ClientError> {
         let started = Instant::now();
         loop {
-            if self.ask_for_turn(name, receiver, false).await? {
+            let standby =
+                StandbyReceiver { name: name.to_owned(), receiver: receiver.to_owned(), ..Default::default() };
+            if self.ask_for_turn(standby).await? {
                 return Ok(true);
             }
             let left = timeout.saturating_sub(started.elapsed());
@@ -436,14 +438,13 @@ impl AsyncClient {
 
     /// Asks once. See `StandbyReceiver`.
     #[doc(hidden)]
-    pub async fn ask_for_turn(&mut self, name: &str, receiver: &str, is_active: bool) -> Result<bool, ClientError> {
-        check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
-        if let Some(text) = name_error(receiver) {
+    pub async fn ask_for_turn(&mut self, standby: StandbyReceiver) -> Result<bool, ClientError> {
+        check_name(&standby.name).map_err(|reason| ClientError::NameInvalid { name: standby.name.clone(), reason })?;
+        if let Some(text) = name_error(&standby.receiver) {
             let text = text.replace("a worker's", "a receiver's");
             return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
         }
         self.await_version(Version::STANDBYS, "receivers can stand by").await?;
-        let standby = StandbyReceiver { name: name.to_owned(), receiver: receiver.to_owned(), is_active };
         Ok(self.ask_about_standbys(Some(standby)).await?.has_turn)
     }
 

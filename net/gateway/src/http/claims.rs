@@ -20,9 +20,10 @@ use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_lite::{Stream, StreamExt, stream};
 use heliograph::connecting::actions::SessionFailure;
-use heliograph::{AsyncInboxClaim, ClientError};
+use heliograph::{AsyncInboxClaim, ClientError, StandbyReceiver};
 use proto::ids::{InboxId, InboxSeq};
 use proto::inboxes::InboxStatus;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -40,6 +41,12 @@ const CONFIRM_EVERY: Duration = Duration::from_secs(1);
 
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(claim))
+}
+
+#[derive(Deserialize)]
+struct ClaimParams {
+    inbox: Option<String>,
+    receiver: Option<String>,
 }
 
 /// What happens to a claim.
@@ -75,17 +82,19 @@ impl InboxFill {
     params(
         ("name" = Name, Path, description = "The receiver."),
         ("inbox" = Option<String>, Query, nullable = false, description = "The id of the inbox that is meant; 409 if the name has another."),
+        ("receiver" = Option<String>, Query, nullable = false, description = "The name under which it stood by. The claim ends when it loses its turn."),
     ),
     responses((status = 200, description = "Server-sent events.", content_type = "text/event-stream", body = String)),
 )]
 async fn claim(
     State(gateway): GatewayState,
     Path(name): Path<String>,
-    Query(expected): Query<ExpectedInbox>,
+    Query(params): Query<ClaimParams>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let caller = gateway.authenticate(&headers)?;
-    let mut view = InboxView { caller: caller.clone(), name: name.clone(), expected };
+    let mut view =
+        InboxView { caller: caller.clone(), name: name.clone(), expected: ExpectedInbox { inbox: params.inbox } };
     // Check the request before claiming: a refused one must not end the current receiver.
     let status = view.page(InboxSeq(0), true).await?.inbox;
     // Refuse now: the stream could only say `lost`, after which receivers claim again.
@@ -96,8 +105,21 @@ async fn claim(
     let id = view.expected.inbox.clone();
     let fill = InboxFill::from_status(&status);
     let pages = WatchPager::new(view, fill.last, CLAIM_GAP, gateway.waiting.permit(caller.owner(&name), 2)?);
-    let keeper = ClaimKeeper { caller, name: name.clone(), inbox: status.inbox, claim: None };
-    let news = Box::pin(keeper.news().or(arrivals(pages)));
+    let standby = params.receiver.map(|receiver| StandbyReceiver {
+        name: name.clone(),
+        receiver,
+        is_active: true,
+        is_by_gateway: true,
+    });
+    let news = if let Some(standby) = &standby
+        && !caller.client()?.ask_for_turn(standby.clone()).await?
+    {
+        stream::once(ClaimEvent::Superseded).boxed()
+    } else {
+        let turn = stream::once_future(end_of_turn(Arc::clone(&caller), standby));
+        let keeper = ClaimKeeper { caller, name: name.clone(), inbox: status.inbox, claim: None };
+        keeper.news().or(turn).or(arrivals(pages)).boxed()
+    };
     let events = events(news, name, id, fill).map(Ok::<_, Infallible>);
     // Otherwise nginx gathers the stream in its buffers, and other proxies do to compress it.
     let unbuffered = [("x-accel-buffering", "no"), ("cache-control", "no-cache, no-transform")];
@@ -145,6 +167,19 @@ fn arrivals(pages: WatchPager) -> impl Stream<Item = ClaimEvent> {
             None => std::future::pending().await,
         }
     })
+}
+
+/// Returns when the leader says that a receiver which stood by has lost its turn.
+async fn end_of_turn(caller: Arc<KeyClient>, standby: Option<StandbyReceiver>) -> ClaimEvent {
+    let Some(standby) = standby else { return std::future::pending().await };
+    loop {
+        tokio::time::sleep(CONFIRM_EVERY).await;
+        if let Ok(mut client) = caller.client()
+            && matches!(client.ask_for_turn(standby.clone()).await, Ok(false))
+        {
+            return ClaimEvent::Superseded;
+        }
+    }
 }
 
 /// Holds a claim at the home.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
+use heliograph::StandbyReceiver;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -43,8 +44,8 @@ struct StandbyTurn {
 
 /// Stand by until an inbox has no receiver
 ///
-/// Ask twice a second until `has_turn`, and claim the inbox then. While you hold the claim, repeat the request with `active` every
-/// two seconds. If you freeze, another receiver gets its turn, although your gateway keeps your claim.
+/// Ask twice a second until `has_turn`, and then claim the inbox with the same `receiver`. While you hold the claim, repeat this
+/// request with `active` every two seconds. If you freeze, your claim ends and another receiver gets its turn.
 #[utoipa::path(
     post, path = "/v1/inboxes/{name}/standby", tag = "images",
     params(("name" = Name, Path, description = "The receiver."), StandbyParams),
@@ -58,7 +59,7 @@ async fn stand_by(
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<Json<StandbyTurn>, Problem> {
-    let has_turn =
-        gateway.authenticate(&headers)?.client()?.ask_for_turn(&name, &params.receiver, params.active).await?;
+    let standby = StandbyReceiver { name, receiver: params.receiver, is_active: params.active, is_by_gateway: false };
+    let has_turn = gateway.authenticate(&headers)?.client()?.ask_for_turn(standby).await?;
     Ok(Json(StandbyTurn { has_turn, notes: notes.texts() }))
 }

@@ -13,6 +13,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 from typing import final
+from urllib.parse import urlencode
 
 from .._shared.errors import HeliographError, StoppedError, SupersededError
 from .._transport.transport import SILENCE_SECONDS, Answer, Transport, Retries, document
@@ -33,17 +34,19 @@ _POLL_SECONDS, _POLL_UNNOTIFIED_SECONDS = 30.0, 2.0
 
 @final
 class Claim:
-    """A claim on the inbox at `path`, from entering to leaving.
+    """A claim on the inbox at `path`, from entering to leaving. `standby` is the name under which its receiver stood by.
 
     In the background it calls `on_event` with False for each confirmation, and with True when the claim has ended.
     """
 
-    def __init__(self, transport: Transport, outages: Outages, path: str, on_event: Callable[[bool], Awaitable[None]]) -> None:
+    def __init__(
+        self, transport: Transport, outages: Outages, path: str, standby: str | None, on_event: Callable[[bool], Awaitable[None]]
+    ) -> None:
         self._transport = transport
         self._outages = outages
         self._path = path
         self._on_event = on_event
-        self._query = ""  # names the inbox, once it is known
+        self._query = {"receiver": standby} if standby else {}  # also names the inbox, once that is known
         self._changed = transport.runtime.wakeup()
         self._lock = threading.Lock()  # guards what follows; never held across a wait
         self._wake_reader: Callable[[], None] = lambda: None
@@ -112,8 +115,9 @@ class Claim:
 
     async def _listen(self, retries: Retries) -> None:
         """Claims the inbox, and returns when the claim is lost, or should move to another gateway."""
+        path = f"{self._path}/claim?{urlencode(self._query)}".rstrip("?")
         try:
-            answer = await self._transport.once("POST", f"{self._path}/claim{self._query}", on_stream=self._on_claiming)
+            answer = await self._transport.once("POST", path, on_stream=self._on_claiming)
         except HeliographError as failure:
             if failure.status in (404, 405, 501):
                 # A proxy does not pass claims on. Or the name is unknown, which the receiver hears by itself.
@@ -157,9 +161,9 @@ class Claim:
         with self._lock:
             now = time.monotonic()
             has_lapsed = 0 < self._until < now
-            if has_lapsed or (is_shared and not self._query):
+            if has_lapsed or (is_shared and "inbox" not in self._query):
                 self._from = now + _SETTLE_SECONDS
-            self._query, self._until, self._failure = f"?inbox={inbox}", now + _CONFIRMED_SECONDS, None
+            self._query["inbox"], self._until, self._failure = inbox, now + _CONFIRMED_SECONDS, None
             self._has_news |= has_news
             self._changed.set()
         await self._on_event(False)

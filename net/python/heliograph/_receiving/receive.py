@@ -43,10 +43,11 @@ class Receiver:
         self._acknowledged: BaseImage | None = None
         self._acknowledged_at = time.monotonic()
 
-    async def run(self, handler: Handler) -> int:
-        """Returns how many images there were."""
+    async def run(self, handler: Handler, standby: str | None = None) -> int:
+        """Returns how many images there were. `standby` is the name under which it stood by."""
+        claim = Claim(self._transport, self._outages, inbox_path(self._name), standby, self._on_event)
         try:
-            with contextlib.suppress(StoppedError), Claim(self._transport, self._outages, inbox_path(self._name), self._on_event) as claim:
+            with contextlib.suppress(StoppedError), claim:
                 await self._receive(handler, claim)
         except INTERRUPTS:
             await self._transport.runtime.shielded(self._try_to_acknowledge())

@@ -32,7 +32,7 @@ async def stand_by(transport: Transport, name: str, stop: Stop | None, new_recei
             has_ended = threading.Event()
             cancel = transport.runtime.spawn(_say_alive(transport, path, has_ended), "heliograph-standby")
             try:
-                return count + await receiver.run(handler)
+                return count + await receiver.run(handler, own_name)
             except SupersededError:
                 LOG.warning("another receiver has taken over %s, so %s stands by again", name, own_name)
                 count += receiver.count
@@ -53,7 +53,7 @@ async def _wait_for_turn(outages: Outages, path: str) -> bool:
 
 
 async def _say_alive(transport: Transport, path: str, has_ended: threading.Event) -> None:
-    """A gateway keeps the claim of a frozen receiver, so only these requests tell the two apart."""
+    """Without these requests the receiver counts as frozen, and loses its claim."""
     while not has_ended.is_set():
         with contextlib.suppress(HeliographError):
             await transport.hurried().json("POST", f"{path}&active=true", expects="has_turn")

@@ -36,7 +36,8 @@ impl Run {
     /// Asks for the first inbox twice a second. Returns how long it took to get the turn, if that came in time.
     fn stand_by(&mut self, time: Duration) -> Option<Duration> {
         let began = self.world.now;
-        let standby = StandbyReceiver { name: self.names[0].clone(), receiver: "spare".to_owned(), is_active: false };
+        let standby =
+            StandbyReceiver { name: self.names[0].clone(), receiver: "spare".to_owned(), ..Default::default() };
         while self.world.now < began + time {
             self.pass(Duration::from_millis(500));
             let Some(leader) = self.world.leader() else { continue };
