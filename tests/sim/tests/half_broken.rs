@@ -1,5 +1,6 @@
 //! Overload, and faults of the network that never end.
 
+use sim::environment::impairments::Direction;
 use sim::scenario::{Run, RunLimits};
 use sim::schedules::bad_paths::BadPath;
 use sim::schedules::half_broken::Defect;
@@ -73,6 +74,13 @@ fn one_outage_counts_once() {
 #[test]
 fn node_that_loses_packets_is_avoided_until_it_is_mended() {
     run(1).lossy_leader_is_avoided();
+}
+
+#[test]
+fn little_loss_is_found_on_the_quiet_path_between_followers() {
+    for seed in 1..=8 {
+        run(seed).lossy_follower_is_marked(if seed % 2 == 0 { Direction::In } else { Direction::Out });
+    }
 }
 
 #[test]

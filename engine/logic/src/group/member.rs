@@ -378,6 +378,7 @@ impl GroupMember {
             self.reachability.start_pinging(node);
         }
         self.reachability.on_tick(cx, &self.state, |node| self.manager.congestion_slack(node));
+        self.reachability.ping_again(cx, &self.lag_reporter.to_probe);
         self.divergence.on_tick(cx, &self.state, self.manager.voters());
         if cx.view.has_leader || self.leader_contact_at.is_none() {
             self.leader_contact_at = Some(cx.now.mono);

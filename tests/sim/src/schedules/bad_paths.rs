@@ -84,6 +84,15 @@ impl Run {
         self.settle();
     }
 
+    /// A follower loses 5 % of its packets in one direction. Only pings pass between it and the other follower.
+    pub fn lossy_follower_is_marked(&mut self, direction: Direction) {
+        let impairment = Impairment { loss_per_mille: 50, direction, ..Impairment::default() };
+        let victim = self.begin_bad_paths(BadPath { impairment, bytes_per_second: None, is_at_leader: false });
+        assert_eq!(self.world.slow_nodes(), [victim]);
+        self.world.heal_network();
+        self.settle();
+    }
+
     /// With its retransmissions, a round trip takes the leader longer than Raft allows for a hand-over. The mark itself
     /// can take longer than `REACTION_TIME` then.
     pub fn leader_behind_the_worst_paths_hands_over(&mut self) {

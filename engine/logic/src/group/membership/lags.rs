@@ -22,6 +22,8 @@ use crate::io::small_map::SmallMap;
 #[derive(Debug, Default)]
 pub(crate) struct LagReporter {
     pub paths: PathQuality,
+    /// See `PathQuality::paths_to_probe`.
+    pub to_probe: Vec<NodeId>,
     /// The last report of each core.
     of_cores: SmallMap<CoreId, CoreLag>,
     had_news: bool,
@@ -45,6 +47,8 @@ impl LagReporter {
                 is_flapping: verdict.is_flapping,
                 ..PathVerdict::default()
             };
+        } else {
+            self.to_probe = self.paths.paths_to_probe(&cx.view.ring, cx.me.node);
         }
         self.delay = verdict.delay;
         if verdict.lag() >= SLOW_LAG {

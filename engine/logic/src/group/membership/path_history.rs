@@ -20,6 +20,8 @@ const RECENT_SAMPLES: usize = 12;
 const LOSSY_SAMPLES_MIN: usize = 3;
 /// ...that span more than this many. One burst or one short outage is not.
 const LOSSY_SPAN_MIN: usize = 6;
+/// Fewer packets than this in all samples may show a loss of 5 % as under 2 %. Pings alone are under a quarter of it.
+const SPARSE_PACKETS: u64 = 400;
 /// A port that is merely full does not lose this much for long.
 const SEVERE_LOSS_PER_MILLE: u16 = 120;
 /// Queued images count as moving for this many samples.
@@ -235,6 +237,11 @@ impl PathHistory {
             self.loss_of(|recorded| if recorded.was_full { PacketCounts::default() } else { direction(recorded) })
         };
         loss_in(|recorded| recorded.outgoing).max(loss_in(|recorded| recorded.incoming))
+    }
+
+    /// Whether so few packets pass that its loss is a matter of chance.
+    pub fn is_sparse(&self) -> bool {
+        self.samples.iter().map(|recorded| recorded.outgoing.sent).sum::<u64>() < SPARSE_PACKETS
     }
 
     /// Whether images keep queueing at a low rate. `None` if that cannot show here.

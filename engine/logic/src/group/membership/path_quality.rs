@@ -11,7 +11,7 @@ use proto::paths::{PacketCounts, PathEvidence};
 use proto::ring::Ring;
 use proto::time::{Timestamp, micros};
 
-use super::path_history::{PathHistory, PathSample, PeerReport};
+use super::path_history::{PathHistory, PathLoss, PathSample, PeerReport};
 use super::port::PortRates;
 use crate::io::limits::{NETWORK_LAG, SLOW_LAG};
 use crate::io::mutant::Mutant;
@@ -113,6 +113,17 @@ impl PathQuality {
     /// The queue on each path.
     pub fn queues(&self) -> impl Iterator<Item = (NodeId, PathQueue)> {
         self.paths.iter().map(|(node, path)| (*node, path.queue()))
+    }
+
+    /// The paths that need more packets: another one loses some, and only they can show which of its ends is at fault.
+    pub(super) fn paths_to_probe(&self, ring: &Ring, me: NodeId) -> Vec<NodeId> {
+        let is_unmarked = |node: NodeId| ring.member(node).is_some_and(|member| !member.slow);
+        let is_lossy = |loss: PathLoss| loss.is_lasting && u32::from(loss.per_mille) >= SLOW_LOSS_PER_MILLE / 2;
+        let unmarked = || self.paths.iter().filter(|(node, _)| is_unmarked(**node));
+        if !is_unmarked(me) || !unmarked().any(|(_, path)| is_lossy(path.loss())) {
+            return Vec::new();
+        }
+        unmarked().filter(|(_, path)| path.is_sparse()).map(|(node, _)| *node).collect()
     }
 
     /// This node fills its own port for the moment, whatever its rate says.

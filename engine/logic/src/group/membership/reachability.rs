@@ -19,6 +19,7 @@ use super::path_history::PeerReport;
 use crate::group::consensus::group_address;
 use crate::group::state::State;
 use crate::io::context::Context;
+use crate::io::limits::TICK;
 use crate::io::small_map::SmallMap;
 
 /// Time between two rounds of pings. Everything else counts in rounds, so that a pause of this process proves nothing.
@@ -120,6 +121,22 @@ impl Reachability {
         let me = cx.me.node;
         for node in self.probes.keys().filter(|node| **node != me) {
             self.ping(cx, *node);
+        }
+    }
+
+    /// Pings these nodes between the rounds. Pongs have no number, so only those that are near and have answered.
+    pub fn ping_again(&mut self, cx: &mut Context<'_>, nodes: &[NodeId]) {
+        if !self.unreached.is_empty() {
+            return; // `BETTER_MIN` counts on the pause between two pongs.
+        }
+        for &node in nodes {
+            if let Some(probe) = self.probes.get_mut(&node)
+                && probe.pinged_at.is_none()
+                && probe.round_trip.is_some_and(|round_trip| round_trip < TICK)
+            {
+                probe.pinged_at = Some(cx.now.mono);
+                self.ping(cx, node);
+            }
         }
     }
 
