@@ -13,7 +13,7 @@ use proto::time::{Timestamp, micros};
 
 use super::path_history::{PathHistory, PathLoss, PathSample, PeerReport};
 use super::port::PortRates;
-use crate::io::limits::{NETWORK_LAG, SLOW_LAG};
+use crate::io::limits::{FAR_DELAY, NETWORK_LAG, SLOW_LAG};
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 use crate::io::traffic::{CoreTraffic, PathQueue};
@@ -22,6 +22,9 @@ use crate::io::traffic::{CoreTraffic, PathQueue};
 const PATHS_MAX: usize = 64;
 /// This loss counts as `SLOW_LAG`. Each lost packet that no other follows costs a timeout of 200 ms.
 const SLOW_LOSS_PER_MILLE: u32 = 20;
+/// The worst path of a far node counts, up to this many times what most show. On a long path, a fault hides: TCP's order
+/// turns jitter into a steady delay if it is busy, and it cannot be probed for loss if it is quiet.
+const FAR_WORST_FACTOR: u16 = 4;
 /// A round trip that has grown by this much may include the queue of a port.
 const QUEUE_DELAY: Duration = Duration::from_millis(5);
 /// From this many bytes a second on, a port's queue overflows before it shows in the round trip.
@@ -231,11 +234,15 @@ impl PathQuality {
             let loss = path.loss();
             Some(if loss.is_lasting { loss.per_mille } else { loss.per_mille.min(SLOW_LOSS_PER_MILLE as u16 - 1) })
         };
+        let delay = self.delay();
+        let factor = if delay >= FAR_DELAY { FAR_WORST_FACTOR } else { 1 };
+        let jitter = self.of_worst(PathHistory::jitter, |most| most.saturating_mul(factor.into()));
+        let loss = self.of_worst(loss_of, |most| most.saturating_mul(factor));
         PathVerdict {
-            delay: self.delay(),
+            delay,
             added_delay: self.of_most(PathHistory::added_delay).unwrap_or_default(),
-            jitter: self.of_most(PathHistory::jitter).unwrap_or_default(),
-            loss_per_mille: self.of_most(loss_of).filter(|_| !Mutant::LossUnjudged.is_planted()).unwrap_or(0),
+            jitter: jitter.unwrap_or_default(),
+            loss_per_mille: loss.filter(|_| !Mutant::LossUnjudged.is_planted()).unwrap_or(0),
             is_starved: self.of_most(PathHistory::is_starved) == Some(true) && !Mutant::PortUnjudged.is_planted(),
             is_flapping: now < self.flapping_until && !Mutant::FlapsUnjudged.is_planted(),
         }
@@ -254,6 +261,15 @@ impl PathQuality {
             self.last_queue = Some((joined, now));
         }
         joined
+    }
+
+    /// The value of the worst path, as far as `limit` allows beside that of most paths.
+    fn of_worst<T: Ord + Copy>(
+        &self,
+        measure: impl Fn(&PathHistory) -> Option<T>,
+        limit: impl Fn(T) -> T,
+    ) -> Option<T> {
+        Some(self.paths.values().filter_map(&measure).max()?.min(limit(self.of_most(&measure)?)))
     }
 
     /// The highest value that more than half of the paths with one reach. One path cannot tell which end is at fault.

@@ -3,7 +3,7 @@ use proto::ring::Member;
 
 use super::super::port::PeakRates;
 use super::*;
-use crate::io::limits::{FAR_DELAY, REPORT_INTERVAL};
+use crate::io::limits::REPORT_INTERVAL;
 use crate::io::traffic::{NetworkBytes, TcpSample};
 
 /// What a path shows in each sample.
@@ -102,6 +102,15 @@ fn loss_counts_on_most_paths_in_either_direction() {
     assert_eq!(after_usual(30, &[LOSSY, LOSSY, GOOD, GOOD]), "", "two others of five do");
     assert_eq!(after_usual(2, &[Path { lost_of_50: 40, ..GOOD }; 2]), "", "one burst");
     assert_eq!(findings(&[(30, (0, 1), &[LOSSY])]), "", "either end may be at fault");
+}
+
+#[test]
+fn worst_path_of_a_far_node_counts_if_the_others_show_a_trace_of_the_same() {
+    let idle = |paths: &[Path]| findings(&[(20, (0, 1), paths)]);
+    let unsteady = |late_ms, path| Path { late_ms, ..path };
+    assert_eq!(idle(&[unsteady(60, FAR), unsteady(10, FAR)]), "far, jitter");
+    assert_eq!(idle(&[unsteady(60, FAR), FAR]), "far", "the other end is at fault");
+    assert_eq!(idle(&[Path { lost_of_50: 3, ..FAR }, FAR]), "far");
 }
 
 #[test]
