@@ -90,7 +90,8 @@ impl JoinRequester {
     ) -> Option<(Membership, Vote)> {
         match message {
             peer::BootstrapMessage::Deferred { incarnation, text, is_refused, .. } => {
-                self.replaces = self.replaces.max(incarnation);
+                // Not the highest so far: the notice to a removed node with this id names one that never existed.
+                self.replaces = incarnation;
                 self.leader = Some(from);
                 let now = cx.now.mono;
                 if is_refused && now >= *self.refused_since.get_or_insert(now) + REJOIN_REFUSED_TIMEOUT {
@@ -141,6 +142,32 @@ mod tests {
     use proto::codec::encode_record;
 
     use super::*;
+    use crate::io::events::Now;
+
+    #[test]
+    fn notice_to_a_removed_node_does_not_keep_its_successor_out() {
+        let mut cx = Context {
+            now: Now::default(),
+            machine_now: Now::default(),
+            me: Default::default(),
+            view: &Default::default(),
+            lanes: &mut Default::default(),
+            requests: &mut Default::default(),
+            tickets: &mut Default::default(),
+            counts: &mut Default::default(),
+            discards: &mut Default::default(),
+            out: &mut Vec::new(),
+            disconnected: Vec::new(),
+        };
+        let mut requester = JoinRequester::new(7, None);
+        for (from, incarnation) in [(NodeId(5), Incarnation(2)), (NodeId(1), Incarnation(1))] {
+            let enabled = Default::default();
+            let deferred =
+                peer::BootstrapMessage::Deferred { incarnation, text: String::new(), enabled, is_refused: false };
+            requester.on_message(&mut cx, from, deferred);
+        }
+        assert_eq!(requester.replaces, Incarnation(1));
+    }
 
     #[test]
     fn new_incarnations_are_found_among_records_that_are_not_applied() {
