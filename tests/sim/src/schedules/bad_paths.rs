@@ -56,11 +56,15 @@ impl Run {
     pub fn node_has_bad_paths(&mut self, fault: BadPath) -> RunSummary {
         let victim = self.begin_bad_paths(fault);
         let state = self.world.checks.ring().member(victim).map(|member| (member.slow, member.far));
-        let during = self.count_frames();
+        // The camera beside a far node stays there, and its round trip alone can take nearly all of `FRAMES.interval`.
+        // If it skipped each frame that it misses, a tenth more delay would count as half of its rate.
+        let is_only_far = state == Some((false, true));
+        let late = self.world.nodes().into_iter().position(|node| node == victim && is_only_far);
+        let during = self.count_frames(late);
         self.world.crash(victim, Fault::Kill);
         self.restarts.insert(victim, Timestamp::MAX);
         self.film(FRAMES, Duration::from_secs(3));
-        let beside_dead = self.count_frames();
+        let beside_dead = self.count_frames(late);
         let seems_busy = fault.bytes_per_second.is_some() && !state.is_some_and(|(is_slow, _)| is_slow);
         let percent_min = if seems_busy { BUSY_PORT_PERCENT_MIN } else { PERCENT_MIN };
         assert!(
@@ -149,7 +153,7 @@ impl Run {
     }
 
     /// The frames of ten seconds.
-    fn count_frames(&mut self) -> u64 {
-        self.film(FRAMES, Duration::from_secs(10)).iter().map(|take| take.frames).sum()
+    fn count_frames(&mut self, late: Option<usize>) -> u64 {
+        self.film_with_late(late, FRAMES, Duration::from_secs(10)).iter().map(|take| take.frames).sum()
     }
 }

@@ -300,19 +300,35 @@ impl Run {
 
     /// Each sender is a live camera for `duration`, and sends to the receivers in turn.
     pub(super) fn film(&mut self, frames: Frames, duration: Duration) -> Vec<CameraResult> {
+        self.film_with_late(None, frames, duration)
+    }
+
+    /// As `film`, but the camera `late` does not skip a frame that it misses by a little: it begins that late.
+    pub(super) fn film_with_late(
+        &mut self,
+        late: Option<usize>,
+        frames: Frames,
+        duration: Duration,
+    ) -> Vec<CameraResult> {
         let count = self.senders.len();
         let began = self.world.now;
         let mut takes = vec![CameraResult::default(); count];
         let mut idle_since = vec![began; count];
+        let mut due_step = 0;
         for step in 0..micros(duration) * count as u64 / micros(frames.interval) {
-            let camera = step as usize % count;
             let now = self.world.now;
-            let take = &mut takes[camera];
-            take.gap = take.gap.max(now - idle_since[camera]);
-            if self.senders[camera].is_idle() {
-                take.frames += 1;
-                idle_since[camera] = now;
-                self.submit_from(camera, (camera + take.frames as usize) % self.names.len(), frames.bytes);
+            let in_turn = Some(step as usize % count).filter(|camera| Some(*camera) != late);
+            for camera in in_turn.into_iter().chain(late.filter(|_| step >= due_step)) {
+                let take = &mut takes[camera];
+                take.gap = take.gap.max(now - idle_since[camera]);
+                if self.senders[camera].is_idle() {
+                    take.frames += 1;
+                    idle_since[camera] = now;
+                    self.submit_from(camera, (camera + take.frames as usize) % self.names.len(), frames.bytes);
+                    if Some(camera) == late {
+                        due_step = step + count as u64;
+                    }
+                }
             }
             let next_frame_at = began + Duration::from_micros((step + 1) * micros(frames.interval) / count as u64);
             self.pass(next_frame_at - now);
