@@ -1,30 +1,17 @@
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use proto::ids::InboxSeq;
 use proto::rules::Rules;
 
-use super::{ClaimNotifier, Context, CoreNote, Effect, Incarnation, NodeId, RecordBody};
+use super::{ClaimNotifier, CoreNote, Effect, Incarnation, NodeId, RecordBody};
 use crate::group::state::PoolFeed;
-use crate::io::events::Now;
+use crate::io::context::test_context;
 use crate::io::mutant::with_tiny_pages;
 
 #[test]
 fn walk_never_claims_what_was_freed_since_it_began() {
     let mut feed = PoolFeed::of(false, Rules::default()).with(9);
-    let mut cx = Context {
-        now: Now::default(),
-        machine_now: Now::default(),
-        me: Default::default(),
-        view: &Arc::default(),
-        lanes: &mut Default::default(),
-        requests: &mut Default::default(),
-        tickets: &mut Default::default(),
-        counts: &mut Default::default(),
-        discards: &mut Default::default(),
-        out: &mut Vec::new(),
-        disconnected: Vec::new(),
-    };
+    let mut cx = test_context!();
     let mut claims = ClaimNotifier::new(NodeId(1), Incarnation(1), 1, &feed.state, cx.out);
     for upto in [3, 4, 7, 7] {
         with_tiny_pages(|| claims.on_core_ready(&mut cx, &feed.state));

@@ -1,7 +1,5 @@
 //! What can go wrong with a batch, at the ingest.
 
-use std::sync::Arc;
-
 use proto::codec::{Encoder, decode_peer_message, encode_peer_message};
 use proto::description::{Description, Details};
 use proto::frame::{FrameHeader, FrameLimits};
@@ -15,7 +13,8 @@ use proto::time::Timestamp;
 
 use super::{BatchWriter, IntentBatcher};
 use crate::io::context::Context;
-use crate::io::events::{Effect, Now};
+use crate::io::context::test_context;
+use crate::io::events::Effect;
 use crate::io::limits::REQUEST_RETRY;
 use crate::io::requests::LeaderCallPurpose;
 
@@ -45,19 +44,8 @@ fn intent(sequence: u64) -> Intent {
 }
 
 fn with_ingest(act: impl FnOnce(&mut IntentBatcher, &mut Context<'_>)) {
-    let mut cx = Context {
-        now: Now::default(),
-        machine_now: Now::default(),
-        me: ME,
-        view: &Arc::default(),
-        lanes: &mut Default::default(),
-        requests: &mut Default::default(),
-        tickets: &mut Default::default(),
-        counts: &mut Default::default(),
-        discards: &mut Default::default(),
-        out: &mut Vec::new(),
-        disconnected: Vec::new(),
-    };
+    let mut cx = test_context!();
+    cx.me = ME;
     act(&mut IntentBatcher::default(), &mut cx);
 }
 

@@ -133,3 +133,25 @@ impl Tickets {
         Ticket(self.last)
     }
 }
+
+/// An empty context for a test. It is a macro so that the borrowed parts live as long as the caller's variable.
+#[cfg(test)]
+macro_rules! test_context {
+    () => {
+        $crate::io::context::Context {
+            now: Default::default(),
+            machine_now: Default::default(),
+            me: Default::default(),
+            view: &Default::default(),
+            lanes: &mut Default::default(),
+            requests: &mut Default::default(),
+            tickets: &mut Default::default(),
+            counts: &mut Default::default(),
+            discards: &mut Default::default(),
+            out: &mut Vec::new(),
+            disconnected: Vec::new(),
+        }
+    };
+}
+#[cfg(test)]
+pub(crate) use test_context;

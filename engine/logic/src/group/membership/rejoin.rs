@@ -142,23 +142,11 @@ mod tests {
     use proto::codec::encode_record;
 
     use super::*;
-    use crate::io::events::Now;
+    use crate::io::context::test_context;
 
     #[test]
     fn notice_to_a_removed_node_does_not_keep_its_successor_out() {
-        let mut cx = Context {
-            now: Now::default(),
-            machine_now: Now::default(),
-            me: Default::default(),
-            view: &Default::default(),
-            lanes: &mut Default::default(),
-            requests: &mut Default::default(),
-            tickets: &mut Default::default(),
-            counts: &mut Default::default(),
-            discards: &mut Default::default(),
-            out: &mut Vec::new(),
-            disconnected: Vec::new(),
-        };
+        let mut cx = test_context!();
         let mut requester = JoinRequester::new(7, None);
         for (from, incarnation) in [(NodeId(5), Incarnation(2)), (NodeId(1), Incarnation(1))] {
             let enabled = Default::default();

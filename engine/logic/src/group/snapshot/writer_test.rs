@@ -22,8 +22,8 @@ use crate::group::snapshot::{
     Catalog, LoadedSnapshot, SnapshotHeader, SnapshotLoader, check_descriptions, describe, load,
 };
 use crate::group::state::{PoolFeed, RecordGenerator, State, TestCluster, debug_dump};
-use crate::io::context::Context;
-use crate::io::events::{ConnId, CoreNote, Effect, Now, SnapshotFile};
+use crate::io::context::test_context;
+use crate::io::events::{ConnId, CoreNote, Effect, SnapshotFile};
 use crate::io::mutant::{Mutant, with_tiny_pages};
 use crate::io::start::PageSource;
 
@@ -234,19 +234,7 @@ fn answered_despite(
     disk.snapshot(&mut feed.state, false);
     feed.state = disk.load(&feed.state);
     let mut queries = Queries::default();
-    let mut cx = Context {
-        now: Now::default(),
-        machine_now: Now::default(),
-        me: Default::default(),
-        view: &Arc::default(),
-        lanes: &mut Default::default(),
-        requests: &mut Default::default(),
-        tickets: &mut Default::default(),
-        counts: &mut Default::default(),
-        discards: &mut Default::default(),
-        out: &mut Vec::new(),
-        disconnected: Vec::new(),
-    };
+    let mut cx = test_context!();
     let note =
         CoreNote::ClientQuery { conn: ConnId(1), message, freshness: Freshness::Applied, grant: Some(grant.into()) };
     queries.on_note(&mut cx, &feed.state, CoreId(0), note);
