@@ -16,7 +16,7 @@ from heliograph import Heliograph
 
 #: The `patience=` of the clients, and the longest wait for one of them.
 PATIENCE = checks.TIMEOUT
-UPGRADE = "upgrade the cluster to 0.6.0 or newer"
+UPGRADE = "upgrade the cluster to 0.7.0 or newer"
 DETAILS = {
     "path": "写真/C:\\..\\x\n/a&b +%41.tif",
     "modified": -86399.5,

@@ -98,7 +98,7 @@ def test_outputs_arrive_once_although_their_gateway_is_lost_in_the_middle(contex
         assert not lies and drained(context) == made_of(lengths)
 
 
-def test_outputs_go_one_by_one_to_a_gateway_that_takes_no_more(context):
+def test_outputs_go_one_by_one_through_a_proxy_that_passes_no_more(context):
     def lie(exchange: Exchange) -> None:
         if is_bundle(exchange):
             refused.append(exchange.route)

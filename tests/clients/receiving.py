@@ -258,7 +258,7 @@ def test_proxy_says_that_a_waiting_image_is_gone(context):
     """A module skips an unread image only if its own inbox says that the image is gone or damaged."""
     context.send()
     # Another cluster, and a web framework.
-    for status, body in (404, {"status": 404, "detail": "unknown receiver"}), (410, {"detail": "Gone"}):
+    for status, body in (404, {"status": 404, "detail": "unknown receiver", "reason": "unknown_receiver"}), (410, {"detail": "Gone"}):
         proxy = answering(context, "/1", status, body)
         User(context, "receive", proxy, way="careless").fails(status, "not acknowledged")
         pool = context.pool(b"picture")

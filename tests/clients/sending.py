@@ -116,7 +116,7 @@ def test_proxy_refusal_of_a_route_is_not_retried_under_a_new_key(context):
     assert context.waiting() == [1]
 
 
-def test_new_client_passes_a_refusal_by_its_code_or_its_text(context):
+def test_new_client_passes_a_refusal_by_its_code_alone(context):
     def send(status, detail, **members):
         """The first of two gateways that gets the image refuses it."""
         refusals = [status]
@@ -129,9 +129,9 @@ def test_new_client_passes_a_refusal_by_its_code_or_its_text(context):
 
     for status, reason, text in (403, "unknown_key", "this cluster does not know the key"), (404, "unknown_receiver", "unknown receiver"):
         send(status, "other words", reason=reason).result()
-        send(status, text).result()
+        send(status, text).fails(status, text)
         send(status, text, reason="another_code").fails(status, text)
-    assert context.waiting() == [1, 2, 3, 4]
+    assert context.waiting() == [1, 2]
 
 
 def test_proxy_alters_an_upload(context):

@@ -9,7 +9,7 @@ export const SILENCE_MS = 120_000;
 /** Stands for an answer after which the whole file is sent again. */
 const AGAIN = 503;
 /** For a gateway that cannot prove that it keeps a path or labels. Behind a balancer, it may be another than the one of this page. */
-export const UPGRADE = "check any proxy, or upgrade the cluster to 0.6.0 or newer";
+export const UPGRADE = "check any proxy, or upgrade the cluster to 0.7.0 or newer";
 
 /** @param {string} text */
 const base64 = (text) => btoa(String.fromCharCode(...new TextEncoder().encode(text)));

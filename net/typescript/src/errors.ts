@@ -1,6 +1,6 @@
 // The module's errors.
 
-export const UPGRADE = "upgrade the cluster to 0.6.0 or newer";
+export const UPGRADE = "upgrade the cluster to 0.7.0 or newer";
 
 /** The cluster refused a request, or nobody answered in time. The message says what to do. */
 export class HeliographError extends Error {

@@ -88,10 +88,7 @@ export class Heliograph {
   /** Makes a new name a pool, whose images are shared by workers, or changes its rules. */
   async registerPool(name: string, rules: Rules = {}): Promise<void> {
     history.refuseOptions(arguments[2]);
-    const { pool } = await this.#door.json<{ pool: { order?: object } }>("PUT", poolPath(name, "", queryOf(rules)), { expects: "rules" });
-    if (rules.orderBy !== undefined && !pool.order) {
-      throw new HeliographError(0, `${name} has no order, since this gateway cannot order pools: upgrade it, and unregister ${name} first`);
-    }
+    await this.#door.json("PUT", poolPath(name, "", queryOf(rules)), { expects: "rules" });
   }
 
   /**

@@ -1,6 +1,6 @@
-// Why a gateway has refused a request, as a code. Only this file knows the texts of 0.6.0, which lacks most codes.
+// Why a gateway has refused a request, as a code.
 
-import { NotGatewayError, type HeliographError } from "./errors.js";
+import type { HeliographError } from "./errors.js";
 
 /** No rule of a route takes the image. */
 export const UNROUTED = "unrouted";
@@ -21,20 +21,12 @@ export function withCode(failure: HeliographError, reason: unknown): HeliographE
   return failure;
 }
 
-/** The gateway's code, or else the one for its text in 0.6.0. */
+/** The gateway's code, if its answer has one. */
 export function codeOf(failure: HeliographError): string | undefined {
-  return codes.get(failure) ?? codeOfText(failure);
+  return codes.get(failure);
 }
 
 /** Whether the cluster does not know the key or the receiver. Another cluster may. */
 export function isUnknown(failure: HeliographError): boolean {
   return [UNKNOWN_KEY, UNKNOWN_RECEIVER].includes(codeOf(failure) ?? "");
-}
-
-function codeOfText(failure: HeliographError): string | undefined {
-  const { status, message } = failure;
-  if (message.startsWith("requests for the host")) return UNKNOWN_HOST;
-  if (failure instanceof NotGatewayError) return undefined;
-  if (status === 401 || (status === 403 && message.includes("this cluster does not know the key"))) return UNKNOWN_KEY;
-  return status === 404 && /unknown receiver|registered/.test(message) ? UNKNOWN_RECEIVER : undefined;
 }

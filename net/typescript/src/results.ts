@@ -36,8 +36,6 @@ export class Results {
   readonly #to: string;
   readonly #from: string | undefined;
   readonly #bundles = new Bundles();
-  /** A gateway of 0.6.0 refuses only these. */
-  readonly #outputBundles = new Bundles();
   #defaultFrom: string | undefined;
 
   constructor(pool: string, to: string, from?: string) {
@@ -60,7 +58,7 @@ export class Results {
     let atOnce = BATCH_MAX;
     while (sent < parts.length) {
       const outputs = parts.slice(sent, Math.min(sent + atOnce, parts.length - 1));
-      const count = this.#outputBundles.countFitting(outputs.map(({ query, to = "", data }) => ({ query: query + to, data })));
+      const count = this.#bundles.countFitting(outputs.map(({ query, to = "", data }) => ({ query: query + to, data })));
       if (count > 1) {
         const accepted = await this.#sendOutputs(input, sent + 1, outputs.slice(0, count));
         sent += accepted;
@@ -115,7 +113,7 @@ export class Results {
     const path = poolPath(this.#pool, `/images/${facts.place}/outputs`, { inbox, first, from: await this.#sender(transport), to: this.#to });
     const payloads = outputs.map(({ data }) => payloadOf(data!));
     const items = outputs.map(({ query, data, to }, index): Item => ({ query, data, fields: { to, checksum: payloads[index]!.checksum } }));
-    const answers = (await this.#outputBundles.send(transport, path + proofQuery(facts.proof), items)) ?? [];
+    const answers = (await this.#bundles.send(transport, path + proofQuery(facts.proof), items)) ?? [];
     for (const [index, answer] of answers.entries()) {
       if (answer.status === 201) checked(payloads[index]!, answer);
       else if (answer.status !== 208) return index;

@@ -1,4 +1,4 @@
-// A refusal is known by its code, or else by its text in 0.6.0.
+// A refusal is known by its code, never by its text.
 
 import assert from "node:assert/strict";
 import { it } from "node:test";
@@ -12,9 +12,9 @@ const REFUSALS = [
   ["unknown_host", 403, "requests for the host example are refused"],
 ];
 
-it("a code decides before the text", () => {
+it("a code decides, and the text does not", () => {
   for (const [code, status, text] of REFUSALS) {
     const decided = (detail, reason) => codeOf(withCode(new HeliographError(status, detail), reason));
-    assert.deepEqual([decided("other words", code), decided(text), decided(text, "another_code")], [code, code, "another_code"]);
+    assert.deepEqual([decided("other words", code), decided(text), decided(text, "another_code")], [code, undefined, "another_code"]);
   }
 });

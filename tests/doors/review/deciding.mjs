@@ -269,7 +269,7 @@ export async function unproven() {
   await page.fill("input[name=to]", "proof");
   await page.fill("textarea[name=labels]", "line=3");
   await page.setInputFiles(".drop input", { name: "cat.png", mimeType: "image/png", buffer: Buffer.from("cat") });
-  await page.locator(".sent .bad", { hasText: "upgrade the cluster to 0.6.0 or newer" }).waitFor();
+  await page.locator(".sent .bad", { hasText: "upgrade the cluster to 0.7.0 or newer" }).waitFor();
 
   await page.goto(`${baseUrl()}/#/inboxes/proof/1`);
   await page.getByText("Received up to here").click();

@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from urllib.parse import quote, urlencode
 
 from .._receiving.reads import inbox_path
-from .._shared.errors import HeliographError
 from .._transport.transport import Transport
 
 _RULES = ("max_images", "max_bytes", "drops_oldest", "keep_for_ms", "attempts", "retry_after_ms", "lease_ms", "attempt_time_ms", "stops_key")
@@ -21,6 +20,4 @@ async def register_pool(transport: Transport, name: str, order_by: str | None, r
         raise TypeError(f"a pool has no rule {unknown[0]}: it has {', '.join(_RULES)}")
     order = {} if order_by is None else {"order_by": order_by}
     query = urlencode({**{rule: str(value).lower() for rule, value in rules.items()}, **order})
-    answer = await transport.json("PUT", f"/v1/pools/{quote(name, safe='')}?{query}", expects="rules")
-    if order and "order" not in answer["pool"]:
-        raise HeliographError(0, f"{name} has no order, since this gateway cannot order pools: upgrade it, and unregister {name} first")
+    await transport.json("PUT", f"/v1/pools/{quote(name, safe='')}?{query}", expects="rules")

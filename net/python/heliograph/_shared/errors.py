@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-UPGRADE = "upgrade the cluster to 0.6.0 or newer"
+UPGRADE = "upgrade the cluster to 0.7.0 or newer"
 
 
 class HeliographError(Exception):

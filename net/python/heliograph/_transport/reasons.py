@@ -1,11 +1,11 @@
-"""Why a gateway has refused a request, as a code. Only this file knows the texts of 0.6.0, which lacks most codes."""
+"""Why a gateway has refused a request, as a code."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Any
 
-from .._shared.errors import NotGatewayError, HeliographError
+from .._shared.errors import HeliographError
 
 #: No rule of a route takes the image.
 UNROUTED = "unrouted"
@@ -29,21 +29,8 @@ def refusal_of(status: int, problem: Mapping[str, Any], kind: type[HeliographErr
 
 
 def reason_of(failure: HeliographError) -> str | None:
-    """The gateway's code, or else the one for its text in 0.6.0."""
-    if failure._reason is not None:
-        return failure._reason
-    text = str(failure)
-    if failure.status == 403 and text.startswith("requests for the host"):
-        return UNKNOWN_HOST
-    if failure.status == 409 and "the sending session has expired" in text:
-        return FORGOTTEN
-    if not isinstance(failure, NotGatewayError):
-        if failure.status == 401 or (failure.status == 403 and "this cluster does not know the key" in text):
-            return UNKNOWN_KEY
-        if failure.status == 404 and ("unknown receiver" in text or "registered" in text):
-            return UNKNOWN_RECEIVER
-    # 0.6.0 sends this code, except in the answers of a bundle.
-    return UNROUTED if "the image cannot be routed" in text else None
+    """The gateway's code, if its answer has one."""
+    return failure._reason
 
 
 def is_unknown(failure: HeliographError) -> bool:

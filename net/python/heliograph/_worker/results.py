@@ -38,7 +38,6 @@ class Results:
         self._chosen_sender = sender
         self._sender = sender or pool
         self._bundles = Bundles()
-        self._output_bundles = Bundles()  # a gateway of 0.6.0 refuses only these
         self._full = Reminder()
 
     async def prepare(self, transport: Transport) -> None:
@@ -57,7 +56,7 @@ class Results:
         at_once = ITEMS_MAX
         while sent < len(parts):
             outputs = parts[sent : min(sent + at_once, len(parts) - 1)]
-            count = self._output_bundles.fitting((output.query + (output.to or ""), output.data) for output in outputs)
+            count = self._bundles.fitting((output.query + (output.to or ""), output.data) for output in outputs)
             if count > 1:
                 accepted = await self._send_outputs(transport, job, sent + 1, outputs[:count])
                 sent += accepted
@@ -100,7 +99,7 @@ class Results:
         route = {"first": first, "from": self._sender, "to": self.receivers}
         path = job.lease.pool.path(f"images/{job.image.place}/outputs", **route) + proof_of(job.image)
         items = [Item({"query": output.query, "to": output.to}, output.data) for output in outputs]
-        statuses = _statuses_of(await self._output_bundles.post(transport, path, items))
+        statuses = _statuses_of(await self._bundles.post(transport, path, items))
         return len(list(takewhile(lambda status: status in (201, 208), statuses)))
 
     async def _send_alone(self, transport: Transport, job: Job, part: Part, on_wait: Callable[[], None]) -> bool:

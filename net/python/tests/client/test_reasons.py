@@ -1,4 +1,4 @@
-"""A refusal is known by its code, or else by its text in 0.6.0."""
+"""A refusal is known by its code, never by its text."""
 
 import pytest
 from heliograph._transport.reasons import reason_of, refusal_of
@@ -14,7 +14,7 @@ REFUSALS = [
 
 
 @pytest.mark.parametrize("reason, status, text", REFUSALS)
-def test_code_decides_before_the_text(reason, status, text):
+def test_code_decides_and_the_text_does_not(reason, status, text):
     assert reason_of(refusal_of(status, {"detail": "other words", "reason": reason})) == reason
-    assert reason_of(refusal_of(status, {"detail": text})) == reason
+    assert reason_of(refusal_of(status, {"detail": text})) is None
     assert reason_of(refusal_of(status, {"detail": text, "reason": "another_code"})) == "another_code"
