@@ -344,7 +344,6 @@ fn http_router(
     readiness: Arc<Readiness>,
 ) -> Router {
     openapi::finish(apis.merge(probes::routes().with_state(readiness.clone())))
-        // The modules of 0.6.0 know these two answers by their first words.
         .fallback(|| async {
             Problem::new(StatusCode::NOT_FOUND, "there is nothing here; see docs/api/http.md")
                 .with_reason(ProblemReason::NoSuchRoute)

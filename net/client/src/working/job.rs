@@ -70,8 +70,7 @@ impl Job {
 /// No output may be sent while one up to this number is under way. The cluster holds outputs back behind a refused one
 /// only if it has had none of that number, which an earlier attempt may have sent.
 pub fn outputs_in_doubt(image: &WaitingImage) -> u32 {
-    let has_failed = image.work.as_ref().is_some_and(|work| work.attempts > 1 || !work.reason.is_empty());
-    image.last_output.unwrap_or(if has_failed { u32::MAX } else { 0 })
+    image.last_output.unwrap_or(0)
 }
 
 /// Why a worker's function has no result. Any error becomes `Failed` with `?`.

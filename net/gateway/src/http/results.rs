@@ -14,7 +14,9 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use heliograph::Description;
-use heliograph::working::worker::{DescribeError, Inheritance, OUTPUTS_MAX, ResultChanges, TYPE_BYTES};
+use heliograph::working::worker::{
+    DescribeError, Inheritance, OUTPUTS_MAX, ResultChanges, TYPE_BYTES, outputs_in_doubt,
+};
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
 use proto::pools::PoolPlace;
@@ -243,9 +245,9 @@ impl ResultInput {
         })
     }
 
-    /// Outputs up to this number must be sent one at a time. That is all of them if a node of 0.6.0 has answered.
+    /// Outputs up to this number must be sent one at a time.
     pub fn outputs_in_doubt(&self) -> u32 {
-        self.image.last_output.unwrap_or(u32::MAX)
+        outputs_in_doubt(&self.image)
     }
 
     /// Prepares the output with this number, and describes it.

@@ -40,7 +40,8 @@ pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(with_described(routes!(send))).routes(routes!(send_after))
 }
 
-/// Serves a route under `/described`, too. The modules of 0.6.0 send details there.
+/// Serves a route under `/described`, too. The modules and the console, also those of 0.7.0, send details there,
+/// since a gateway that would drop them has no such route.
 pub fn with_described(
     (schemas, mut paths, handler): UtoipaMethodRouter<Arc<Gateway>>,
 ) -> UtoipaMethodRouter<Arc<Gateway>> {

@@ -6,7 +6,6 @@
 //! 5.89abcdef01234567,3.0000000000000000   the same, from an answer that left out place 3, and showed 4 and 5
 //! 5.89abcdef01234567,0.0123456789abcdef   the same, leased from an ordered pool by the worker of that id
 //! ```
-//! The second form is also a list of two proofs, so a gateway of 0.6.0 takes it during an upgrade.
 
 use axum::http::StatusCode;
 use proto::ids::InboxSeq;

@@ -124,10 +124,12 @@ fn image_is_found_and_sent_on_once_with_all_its_details() {
     assert_eq!(json!([page["waiting"], kept]), json!([1, ["anna", "Roll/b.png", "image/png", "2001-09-09T01:46:40Z"]]));
     assert!(any("GET /v1/inboxes/approved/1", b"").body == large);
     at("PUT", "leases/0000000000000003?place=3");
-    let renamed =
-        any(&format!("POST /v1/pools/review/images/3/result?from=anna&to=approved&{inbox}&file_name=../d.txt"), b"ok");
-    assert_eq!((renamed.status, header(&renamed, "heliograph-note").contains("changed")), (201, true), "{renamed:?}");
-    assert!(!any("GET /v1/inboxes/approved", b"").json()["images"][1]["name"].as_str().unwrap().contains('/'));
+    let rename = |name: &str| {
+        any(&format!("POST /v1/pools/review/images/3/result?from=anna&to=approved&{inbox}&file_name={name}"), b"ok")
+    };
+    rename("../d.txt").fails(422, "file name");
+    assert_eq!(rename("d.txt").status, 201);
+    assert_eq!(any("GET /v1/inboxes/approved", b"").json()["images"][1]["name"], "d.txt");
     let sign_in = any("POST /v1/sign-in", b"anything");
     match cluster.administrator() {
         Some(_) => assert_eq!(sign_in.status, 400, "{sign_in:?}"),

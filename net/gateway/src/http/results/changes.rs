@@ -40,14 +40,8 @@ pub struct RequestedChanges(pub ResultChanges);
 impl<S: Send + Sync> FromRequestParts<S> for RequestedChanges {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<RequestedChanges, Problem> {
-        let mut changes = parse_changes(&parts.uri)?;
-        // Clients of 0.6.0 rely on this route to mend a name that the others refuse.
-        if parts.uri.path().ends_with("/result") {
-            let Ok(notes) = Notes::from_request_parts(parts, state).await;
-            changes.name = changes.name.map(|given| notes.file_name(&given)).filter(|name| !name.is_empty());
-        }
-        Ok(RequestedChanges(changes))
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<RequestedChanges, Problem> {
+        parse_changes(&parts.uri).map(RequestedChanges)
     }
 }
 

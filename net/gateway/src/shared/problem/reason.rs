@@ -1,6 +1,4 @@
 //! Machine-readable codes for the errors that a status alone does not tell apart.
-//!
-//! The modules of 0.6.0 know these problems by phrases in their `detail`, so those must stay.
 
 use heliograph::ClientError;
 use heliograph::connecting::actions::SessionFailure;

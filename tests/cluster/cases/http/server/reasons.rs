@@ -1,4 +1,4 @@
-//! Errors have codes, and keep the phrases by which the modules of 0.6.0 know them.
+//! Errors have codes, by which the modules know them, and texts for people.
 
 use cluster::http::Answer;
 use cluster::keyring::token_in;
@@ -11,13 +11,6 @@ use crate::http::gateways::Judge;
 fn check(problem: &Value, status: u16, reason: &str, phrase: &str) {
     assert_eq!((&problem["status"], &problem["reason"]), (&json!(status), &json!(reason)), "{problem}");
     assert!(problem["detail"].as_str().unwrap().contains(phrase), "{problem}");
-}
-
-/// The same for a phrase that must come first.
-#[track_caller]
-fn check_start(problem: &Value, status: u16, reason: &str, phrase: &str) {
-    check(problem, status, reason, phrase);
-    assert!(problem["detail"].as_str().unwrap().starts_with(phrase), "{problem}");
 }
 
 #[test]
@@ -36,15 +29,15 @@ fn each_code_comes_with_its_phrase() {
     check(&ask("POST /v1/images/after/s1.1?from=camera&to=gallery", b"cat"), 409, "forgotten", forgotten);
     check(&ask("POST /v1/images?from=camera&to=nobody", b"cat"), 404, "unknown_receiver", "unknown receiver");
     check(&ask("GET /v1/inboxes/nobody", b""), 404, "unknown_receiver", "unknown receiver");
-    check_start(&ask("GET /v1/nothing", b""), 404, "no_such_route", "there is nothing here");
-    check_start(&ask("PUT /v1/images", b""), 405, "no_such_route", "this resource does not know");
+    check(&ask("GET /v1/nothing", b""), 404, "no_such_route", "there is nothing here");
+    check(&ask("PUT /v1/images", b""), 405, "no_such_route", "this resource does not know");
 
     let list = |headers: &[(&str, &str)]| ask_with("GET /v1/inboxes/gallery", headers, b"").json();
     let unknown_token = format!("Bearer {}", "a".repeat(64));
     check(&list(&[]), 401, "unknown_key", "Authorization: Bearer");
     check(&list(&[("Authorization", "Bearer abc")]), 401, "unknown_key", "64 hex digits");
     check(&list(&[("Authorization", &unknown_token)]), 403, "unknown_key", "this cluster does not know the key");
-    check_start(&list(&[("Host", "other.example")]), 403, "unknown_host", "requests for the host");
+    check(&list(&[("Host", "other.example")]), 403, "unknown_host", "requests for the host");
 
     let batch = |mut item: Value| {
         item["bytes"] = json!(3);
