@@ -113,7 +113,7 @@ pub enum ClientRequest {
     /// A piece of image bytes; the body of the frame.
     #[wire(kind = 0x0105, body)]
     Chunk(#[wire(flat(image, offset, crc32))] ChunkHead),
-    /// The first attempt of several small images; their bytes are the body. Needs a node of `Version::BUNDLES`.
+    /// The first attempt of several small images; their bytes are the body.
     #[wire(kind = 0x0130, body)]
     Bundle(#[wire(flat(cluster, sender, receivers, seals, images, crc32))] Bundle),
     /// Binds the connection to the inbox of `name` and starts deliveries.
@@ -368,8 +368,6 @@ pub enum ClientRequest {
         /// Echoed in the reply.
         request: RequestId,
         query: Box<Query>,
-        /// Always true. A node of 0.6.0 needs it to match `True` with `true`.
-        is_lenient: bool,
     },
     /// Lists what is retained.
     #[wire(kind = 0x0123)]
@@ -514,8 +512,7 @@ pub enum ClientRequest {
         /// Without a name: where the page begins.
         first: InboxId,
     },
-    /// Asks the leader whether a receiver may take over an inbox. It counts as waiting while it keeps asking. Only once
-    /// `Version::STANDBYS` is enabled.
+    /// Asks the leader whether a receiver may take over an inbox. It counts as waiting while it keeps asking.
     #[wire(kind = 0x0139)]
     StandBy {
         /// Echoed in the reply.

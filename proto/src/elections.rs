@@ -48,7 +48,7 @@ pub enum ElectionCause {
     HandOver {
         /// That leader.
         former: NodeId,
-        /// Only the voter that was asked learns it, and only once `Version::ELECTIONS` is enabled.
+        /// Only the voter that was asked learns it.
         reason: Option<HandOverReason>,
     },
 }

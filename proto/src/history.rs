@@ -5,7 +5,6 @@ use wire_derive::Wire;
 
 use crate::archives::KnownArchive;
 use crate::ids::{ImageId, InboxId, InboxSeq, LogIndex, SessionId};
-use crate::versions::Version;
 
 /// For how long a new cluster retains received images.
 pub const DEFAULT_RETAIN_MS: u64 = 86_400_000;
@@ -128,14 +127,6 @@ impl HistoryChange {
     /// A change of the whole cluster.
     pub fn for_cluster(body: HistoryAction) -> HistoryChange {
         HistoryChange { name: String::new(), inbox: InboxId(0), body }
-    }
-
-    /// The oldest version that can read the change.
-    pub fn min_version(&self) -> Version {
-        match self.body {
-            HistoryAction::NoteArchive { .. } | HistoryAction::ForgetArchive { .. } => Version::KNOWN_ARCHIVES,
-            _ => Version::BASE,
-        }
     }
 
     /// The images that it names for erasing, in its inbox or in the cluster.

@@ -154,8 +154,7 @@ pub struct WaitingImage {
     pub is_damaged: bool,
     /// The stage and attempts of a pool's image, unless it is fresh.
     pub work: Option<WorkStatus>,
-    /// The highest number of an output of it that was accepted, or 0. `None` unless a worker has had it, and from a node
-    /// of 0.6.0.
+    /// The highest number of an output of it that was accepted, or 0. `None` unless a worker has had it.
     pub last_output: Option<u32>,
     /// Set while it waits in an ordered pool.
     pub turn: Option<Box<KeyTurn>>,

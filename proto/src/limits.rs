@@ -133,10 +133,10 @@ pub const LOST_RECORDS_MAX: usize = 256;
 pub const UPLOAD_CREDIT_BYTES: u64 = 8 << 20;
 /// Chunk bytes that one lane between two cores may have in flight.
 pub const LANE_CREDIT_BYTES: u64 = 16 << 20;
-/// The oldest protocol version that this build speaks: that of release 0.6.0.
-pub const PROTOCOL_VERSION_MIN: u16 = 13;
+/// The oldest protocol version that this build speaks: that of release 0.7.0.
+pub const PROTOCOL_VERSION_MIN: u16 = 14;
 /// The newest protocol version that this build speaks.
-pub const PROTOCOL_VERSION_MAX: u16 = 14;
+pub const PROTOCOL_VERSION_MAX: u16 = 15;
 
 const _: () = assert!(CHUNK_HEADER_BYTES + CHUNK_BYTES_MAX <= DMA_BUFFER_BYTES);
 const _: () = assert!(DMA_BUFFER_BYTES.is_multiple_of(BLOCK_BYTES));

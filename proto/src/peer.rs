@@ -181,7 +181,7 @@ pub enum PeerMessage {
         /// Whether the ingest wants to hear `StoredBatch`, and tells the leader itself.
         is_batched: bool,
     },
-    /// Ingest to holder: the images of a bundle; their bytes are the body. Only once `Version::BUNDLES` is enabled.
+    /// Ingest to holder: the images of a bundle; their bytes are the body.
     #[wire(kind = 0x042d, body)]
     StoreBundle(#[wire(flat(objects, is_outbound, readers, crc32))] StoreBundle),
     /// Ingest to holder: how much of these bytes do you have? Whoever has all of them tells the leader again.
@@ -333,7 +333,7 @@ pub enum PeerMessage {
     Lag {
         /// For how long, typically, since its last report.
         lag_us: u64,
-        /// The round trip of most of its paths; 0 before `Version::PATHS`.
+        /// The round trip of most of its paths.
         delay_us: u64,
     },
     /// Answers `Fetch`: this node cannot send the chunk.

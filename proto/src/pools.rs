@@ -7,7 +7,6 @@ use crate::ids::{InboxId, InboxSeq};
 use crate::inboxes::WaitingImage;
 pub use crate::pool_stages::{PoolStage, PoolStatus, REASON_LEASE_EXPIRED, WorkStatus};
 use crate::rules::Rules;
-use crate::versions::Version;
 
 /// Places in one change, and images that one record moves or deletes.
 // With more, one request could stall every node.
@@ -139,16 +138,6 @@ impl InboxAction {
     /// Whether it names rules or a public key.
     pub(crate) fn changes_settings(&self) -> bool {
         matches!(self, InboxAction::Configure { rules, seal, .. } if *rules != Rules::default() || !seal.is_empty())
-    }
-
-    /// The oldest version that applies it correctly.
-    pub(crate) fn min_version(&self) -> Version {
-        match self {
-            InboxAction::Configure { rules, order_by, .. } if !order_by.is_empty() || rules.stops_key.is_some() => {
-                Version::ORDERED_POOLS
-            }
-            _ => Version::BASE,
-        }
     }
 
     /// Whether workers send this action for each image.

@@ -50,8 +50,7 @@ pub struct Query {
     pub image: Option<ImageId>,
     /// Who sent it.
     pub sender: String,
-    /// Its whole path or its whole file name, in upper or lower case; `*` stands for any text. Until
-    /// `Version::WHOLE_PATHS` is enabled, one without `*` also matches a part.
+    /// Its whole path or its whole file name, in upper or lower case; `*` stands for any text.
     pub path: String,
     /// `path` is the whole path, or its last parts, in the same case.
     pub is_exact: bool,
@@ -110,7 +109,7 @@ impl Query {
             || self.modified_since_ms.or(self.modified_until_ms).is_some()
     }
 
-    /// Whether its path has no `*`. Older versions take such a path for a part.
+    /// Whether its path has no `*`.
     pub fn has_plain_path(&self) -> bool {
         !self.is_exact && !self.path.is_empty() && !self.path.contains('*')
     }
@@ -203,8 +202,7 @@ pub struct FoundImage {
     pub forwards: Vec<LogIndex>,
     /// The inbox that was searched; otherwise all receivers that the key may know of.
     pub receivers: Vec<Whereabouts>,
-    /// The nodes that have all its bytes, ascending. Some may be down. `None` if the answer does not tell, as that of a
-    /// node of 0.6.0.
+    /// The nodes that have all its bytes, ascending. Some may be down. `None` if the answer does not tell.
     pub holders: Option<Vec<crate::ids::NodeId>>,
 }
 

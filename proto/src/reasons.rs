@@ -1,6 +1,6 @@
 //! Codes for the reasons on which programs act, and that `Refusal` does not tell apart.
 //!
-//! Programs of 0.6.0 send and recognise each as a phrase in the text of a message. So the phrase is its encoding, and
+//! Programs of 0.7.0 send and recognise each as a phrase in the text of a message. So the phrase is its encoding, and
 //! does not change. Only this file knows it: `Display` encodes, and `Reason::from_refusal`
 //! decodes. The rest of a text may be reworded.
 

@@ -227,7 +227,7 @@ pub enum RecordBody {
         id: u64,
         /// The fingerprint of its data directory, if that is a copy which has had no other leader; otherwise 0.
         directory: u64,
-        /// How it came to lead. The state ignores this until `Version::ELECTIONS` is enabled, as older programs do.
+        /// How it came to lead. The state ignores this in a record from before version 14.
         election: Option<Election>,
     },
     /// A core has all bytes of these damaged images after all, and is their holder.
@@ -237,8 +237,8 @@ pub enum RecordBody {
         /// 0 for no minimum.
         bytes_per_second: u64,
     },
-    /// Repeats the election of a term whose timeline began before `Version::ELECTIONS` was enabled, so that the state
-    /// has it.
+    /// Repeats the election of a term whose timeline began before version 14 was enabled, so that the state has it.
+    /// Only leaders of 0.7.0 propose it.
     Elected {
         /// That of the present term.
         election: Election,

@@ -123,7 +123,7 @@ impl ClientRequest {
             }
             Self::Peek { request, name, .. } => (Some(request), Query(CommittedIfAbsent), Right::Read(name)),
             Self::Search { request, search } => (Some(request), Query(CommittedIfAbsent), Right::Read(&search.name)),
-            Self::Query { request, query: asked, is_lenient: _ } => {
+            Self::Query { request, query: asked } => {
                 let right = if asked.name.is_empty() { Right::Any } else { Right::Read(&asked.name) };
                 (Some(request), query(asked.seen.0 == 0, CommittedIfAbsent), right)
             }

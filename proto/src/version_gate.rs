@@ -14,11 +14,6 @@ impl RecordBody {
     pub fn min_version(&self) -> Version {
         match self {
             RecordBody::Genesis { .. } | RecordBody::Enable { .. } => Version::FIRST,
-            RecordBody::ChangeHistory(change) => change.min_version(),
-            // A timeline's election needs no gate: until that version is enabled, no state keeps it.
-            RecordBody::Elected { .. } => Version::ELECTIONS,
-            RecordBody::ChangeInbox(change, _) => change.body.min_version(),
-            RecordBody::Far { .. } => Version::PATHS,
             _ => Version::BASE,
         }
     }
@@ -65,10 +60,6 @@ impl LeaderRequest {
     pub fn min_version(&self) -> Version {
         match self {
             LeaderRequest::ChangeCluster(ClusterChange::Require(version)) => *version,
-            LeaderRequest::ChangeHistory(change) => change.min_version(),
-            LeaderRequest::ChangeInbox(change, _) => change.body.min_version(),
-            LeaderRequest::StandBy { .. } => Version::STANDBYS,
-            LeaderRequest::Forward(forwarding) if crate::links::is_outbox(&forwarding.name) => Version::SETTING_ASIDE,
             _ => Version::BASE,
         }
     }

@@ -13,29 +13,11 @@ pub struct Version(pub u16);
 impl Version {
     /// Release 0.1.0. Every log begins under its rules, and a field that is left out names it.
     pub const FIRST: Version = Version(7);
-    /// Release 0.6.0: the oldest program that this one talks to. A cluster enables it before it serves. A member that
+    /// Release 0.7.0: the oldest program that this one talks to. A cluster enables it before it serves. A member that
     /// was down then may still be recorded with an older version.
     pub const BASE: Version = Version(PROTOCOL_VERSION_MIN);
-    /// Nodes measure their drives, cores and paths on request.
-    pub const SELF_TEST: Version = Version(14);
-    /// Routes ignore the letter case of labels.
+    /// Routes ignore the letter case of labels. Older records are replayed without that.
     pub const CASELESS_ROUTES: Version = Version(14);
-    /// Images are forwarded out of an outbox.
-    pub const SETTING_ASIDE: Version = Version(14);
-    /// The cluster knows the archives of its pools.
-    pub const KNOWN_ARCHIVES: Version = Version(14);
-    /// A path without `*` in a search is a whole path or file name, as in routes.
-    pub const WHOLE_PATHS: Version = Version(14);
-    /// The cluster remembers its elections, and a leader that hands over says why.
-    pub const ELECTIONS: Version = Version(14);
-    /// Nodes judge their paths by loss, jitter and delay, and one can be marked as far away.
-    pub const PATHS: Version = Version(14);
-    /// Small images travel in bundles.
-    pub const BUNDLES: Version = Version(14);
-    /// Pools can be ordered by a key.
-    pub const ORDERED_POOLS: Version = Version(14);
-    /// Receivers can stand by.
-    pub const STANDBYS: Version = Version(14);
     /// This program.
     pub const CURRENT: Version = Version(PROTOCOL_VERSION_MAX);
 
@@ -68,7 +50,7 @@ pub fn mismatch(theirs: RangeInclusive<u16>, who: &str) -> Option<String> {
     if newest < PROTOCOL_VERSION_MIN {
         return Some(format!(
             "{who} speaks protocol {newest}, and this node needs {PROTOCOL_VERSION_MIN} or newer: upgrade {who} to \
-             release 0.6.0 or newer"
+             release 0.7.0 or newer"
         ));
     }
     if oldest > PROTOCOL_VERSION_MAX {

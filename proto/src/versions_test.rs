@@ -7,50 +7,47 @@ use crate::ids::{Incarnation, NodeId};
 use crate::refusal::Refusal;
 use crate::samples;
 
-// What programs of 0.6.0 know. They are built and in use, so these lists never change.
+// What programs of 0.7.0 know. They are built and in use, so these lists never change.
 const REFUSALS_OF_BASE: RangeInclusive<u16> = 1..=26;
-const KINDS_OF_BASE: [RangeInclusive<u16>; 6] =
-    [0x0101..=0x012f, 0x0201..=0x0228, 0x0301..=0x0305, 0x0401..=0x040a, 0x040c..=0x041e, 0x0420..=0x042c];
-const RECORDS_OF_BASE: RangeInclusive<u8> = 1..=39;
-
-/// Every later kind of frame, and why a program of 0.6.0 never gets it.
-const LATER_KINDS: [(FrameKind, &str); 12] = [
-    (FrameKind::RequestBundle, "a sender sends it only if its welcome names `Version::BUNDLES`"),
-    (FrameKind::RequestSelfTest, "a client sends it only once `Version::SELF_TEST` is enabled"),
-    (FrameKind::RequestFiller, "a node sends it only after a hello that needs `Version::SELF_TEST`"),
-    (FrameKind::RequestElections, "a client sends it only once `Version::ELECTIONS` is enabled"),
-    (FrameKind::RequestStandBy, "a client sends it only once `Version::STANDBYS` is enabled"),
-    (FrameKind::ReplyAcceptedBundle, "it answers only a bundle"),
-    (FrameKind::ReplySelfTested, "it answers only that request"),
-    (FrameKind::ReplyElections, "it answers only that request"),
-    (FrameKind::ReplyStandbys, "it answers only that request"),
-    (FrameKind::PeerStoreBundle, "an ingest sends it only once `Version::BUNDLES` is enabled"),
-    (FrameKind::PeerReceiverQuery, "the leader sends it only for a `StandBy`"),
-    (FrameKind::PeerReceiverReport, "it answers only that query"),
+const KINDS_OF_BASE: [RangeInclusive<u16>; 10] = [
+    0x0101..=0x0130,
+    0x0132..=0x0133,
+    0x0138..=0x0139,
+    0x0201..=0x0229,
+    0x022b..=0x022b,
+    0x0230..=0x0231,
+    0x0301..=0x0305,
+    0x0401..=0x040a,
+    0x040c..=0x041e,
+    0x0420..=0x042f,
 ];
+const RECORDS_OF_BASE: RangeInclusive<u8> = 1..=41;
+
+/// Every later kind of frame, and why a program of 0.7.0 never gets it.
+const LATER_KINDS: [(FrameKind, &str); 0] = [];
 
 #[test]
-fn programs_before_0_6_0_are_told_to_upgrade() {
-    assert_eq!(Version::BASE, Version(13));
-    assert_eq!(mismatch(7..=13, "n2"), None);
+fn programs_before_0_7_0_are_told_to_upgrade() {
+    assert_eq!(Version::BASE, Version(14));
+    assert_eq!(mismatch(13..=14, "n2"), None);
     assert_eq!(mismatch(Version::CURRENT.0..=99, "n2"), None);
-    assert!(mismatch(7..=12, "n2").unwrap().ends_with("upgrade n2 to release 0.6.0 or newer"));
+    assert!(mismatch(7..=13, "n2").unwrap().ends_with("upgrade n2 to release 0.7.0 or newer"));
     assert!(mismatch(98..=99, "n2").unwrap().ends_with("upgrade this node"));
 }
 
 #[test]
-fn every_new_kind_of_frame_says_why_0_6_0_never_gets_it() {
+fn every_new_kind_of_frame_says_why_0_7_0_never_gets_it() {
     let is_known = |code: u16| KINDS_OF_BASE.iter().any(|known| known.contains(&code));
     let later: Vec<FrameKind> = FrameKind::all().into_iter().filter(|kind| !is_known(kind.code())).collect();
     assert_eq!(later, LATER_KINDS.map(|(kind, _)| kind));
     let gone: Vec<u16> =
         (0..=u16::MAX).filter(|&code| is_known(code) && FrameKind::from_code(code).is_none()).collect();
-    assert!(gone.is_empty(), "0.6.0 needs the kinds {gone:x?}");
+    assert!(gone.is_empty(), "0.7.0 needs the kinds {gone:x?}");
 }
 
 /// It could not decode another one.
 #[test]
-fn refusals_are_those_of_0_6_0() {
+fn refusals_are_those_of_0_7_0() {
     assert_eq!(Vec::from_iter(Refusal::ALL.map(Refusal::code)), Vec::from_iter(REFUSALS_OF_BASE));
 }
 

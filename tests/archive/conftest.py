@@ -35,5 +35,5 @@ def analysis_packages():
 
 @pytest.fixture(scope="session")
 def released():
-    """The program of 0.6.0."""
-    return require_release("5adb3b5a")
+    """The program of 0.7.0."""
+    return require_release("910be940")

@@ -105,7 +105,7 @@ def test_failing_proxy_costs_only_the_image_that_it_refuses(system):
 
 
 def test_archive_is_shared_with_the_released_program(system, released):
-    """An archiver of 0.6.0 shares pool and archive, and each program erases what the other has written."""
+    """An archiver of 0.7.0 shares pool and archive, and each program erases what the other has written."""
     system.start_cluster(history=True)
     system.run("archive", "--create", ARCHIVE)
     system.run("register", "detect", "--pool")

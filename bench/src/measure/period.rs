@@ -117,8 +117,7 @@ impl Period {
                 round(self.load.ours * 100.0),
                 self.load.others_percent()
             ));
-            let unknown =
-                "the nodes' costs are unknown: they need two seconds or more, and all nodes of 0.7.0 or newer";
+            let unknown = "the nodes' costs are unknown: they need two seconds or more, and a report from every node";
             let costs = self.costs.as_ref().map(|costs| costs.remarks(self.main().per_second()));
             remarks.extend(
                 costs.unwrap_or_else(|| vec![unknown.to_owned()]).iter().map(|line| format!("{}: {line}", self.pace)),

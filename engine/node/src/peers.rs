@@ -176,7 +176,7 @@ fn check_hello(hello: &PeerHello, me: CoreAddress, ours: ClusterId, enabled: Ver
     let version = hello.version_max.min(PROTOCOL_VERSION_MAX);
     if let Some(text) = mismatch(hello.version_min..=hello.version_max, &hello.source.node.to_string()) {
         let text =
-            format!("{text}. A cluster before 0.6.0 is upgraded with all nodes stopped: see docs/operate/upgrading.md");
+            format!("{text}. A cluster before 0.7.0 is upgraded with all nodes stopped: see docs/operate/upgrading.md");
         return refused(Refusal::VersionUnsupported, text);
     }
     if hello.target != me {

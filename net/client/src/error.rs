@@ -336,7 +336,7 @@ fn meaning_and_remedy(refusal: Refusal) -> (&'static str, &'static str) {
         Refusal::AlreadyFinished => ("the image is already finished", "nothing is left to do"),
         Refusal::VersionUnsupported => (
             "no common protocol version",
-            "upgrade that node. If its whole cluster is older than 0.6.0, stop all its nodes, and start them with this program",
+            "upgrade that node. If its whole cluster is older than 0.7.0, stop all its nodes, and start them with this program",
         ),
         Refusal::NotHome => ("another node serves this receiver now", "try again in a moment"),
         Refusal::NameInvalid => ("invalid name", "use letters, digits, '.', '_' and '-'"),
@@ -438,7 +438,7 @@ mod tests {
             ClientError::Session(SessionFailure::WrongCluster { address: "h:1".to_owned(), text: String::new() }),
             "h:1: wrong cluster: check the node's address and the cluster id; if the cluster was re-created, start again",
         );
-        let text = "this node speaks protocol versions 7 to 12, the client 13 to 14; use matching releases";
+        let text = "this node speaks protocol versions 7 to 12, the client 14 to 15; use matching releases";
         check(
             ClientError::Session(SessionFailure::VersionUnsupported {
                 address: "h:1".to_owned(),
@@ -446,7 +446,7 @@ mod tests {
             }),
             &format!(
                 "h:1: no common protocol version ({text}): upgrade that node. If its whole cluster is older than \
-                 0.6.0, stop all its nodes, and start them with this program"
+                 0.7.0, stop all its nodes, and start them with this program"
             ),
         );
     }

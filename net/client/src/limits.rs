@@ -199,10 +199,6 @@ pub(crate) const STANDBY_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A receiver that gets a large image, and so has nothing to say, still speaks this often. One that stands by would
 /// replace it after twice this time.
 pub(crate) const RECEIVER_PING_INTERVAL: Duration = Duration::from_secs(5);
-/// A cluster whose nodes all run a version has enabled it within this time.
-pub(crate) const ENABLING_TIME_MAX: Duration = Duration::from_secs(10);
-/// How often a client looks whether it has.
-pub(crate) const ENABLING_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a worker looks whether its lease must be renewed. The shortest lease lasts a second.
 pub const RENEWAL_POLL_INTERVAL: Duration = Duration::from_millis(200);
 

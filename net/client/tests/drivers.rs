@@ -357,15 +357,6 @@ fn unreachable_nodes_are_reported_within_the_deadline() {
     assert!(matches!(Sender::connect(Options::new([""; 0]), "camera").unwrap_err(), ClientError::NoNodes));
 }
 
-/// The scripted nodes have enabled no version, and panic at the request.
-#[test]
-fn older_cluster_is_not_asked_for_its_elections() {
-    let fake = Fake::start(1);
-    let error = Client::new(options(&fake)).unwrap().elections().unwrap_err();
-    assert!(matches!(error, ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }), "{error:?}");
-    assert!(error.to_string().contains("upgrade and start every node"), "{error}");
-}
-
 #[test]
 fn nodes_that_are_not_ready_are_skipped() {
     let fake = Fake::start(3);

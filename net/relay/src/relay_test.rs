@@ -290,7 +290,7 @@ fn after_dialing(rest: &str) -> String {
 #[test]
 fn relay_waits_until_the_other_cluster_has_enabled_the_base_version() {
     let said = after_dialing("forming 1\n why");
-    assert!(said.contains("> a: its cluster uses version 12, and images need 13: wait if it is new"), "{said}");
+    assert!(said.contains("> a: its cluster uses version 13, and images need 14: wait if it is new"), "{said}");
     assert!(!said.contains("open session"), "{said}");
     let said = after_dialing("forming 1\n wait 1000000\n up 1\n session\n status");
     assert!(said.ends_with("> begin s9.7 low 7 to gallery\nstatus\n> works\n"), "{said}");
@@ -299,5 +299,5 @@ fn relay_waits_until_the_other_cluster_has_enabled_the_base_version() {
 #[test]
 fn link_to_an_older_cluster_names_the_remedy() {
     let said = after_dialing("refuse VersionUnsupported\n why");
-    assert!(said.ends_with("older than 0.6.0, stop all its nodes, and start them with this program\n"), "{said}");
+    assert!(said.ends_with("older than 0.7.0, stop all its nodes, and start them with this program\n"), "{said}");
 }

@@ -37,7 +37,7 @@ impl ClientRequest {
                 length("path", path.len(), 0, crate::limits::PATH_BYTES_MAX)
             }
             ClientRequest::Search { request: _, search } => search.check(),
-            ClientRequest::Query { request: _, query, is_lenient: _ } => query.check(),
+            ClientRequest::Query { request: _, query } => query.check(),
             ClientRequest::ChangeHistory { request: _, change } => change.check(),
             ClientRequest::ChangeRoute { request: _, change } => change.route.check(),
             ClientRequest::Routes { first, .. } => length("first", first.len(), 0, NAME_BYTES_MAX),

@@ -4812,7 +4812,6 @@ impl<'a> ::flatbuffers::Follow<'a> for Query<'a> {
 impl<'a> Query<'a> {
   pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
   pub const VT_QUERY: ::flatbuffers::VOffsetT = 6;
-  pub const VT_LENIENT: ::flatbuffers::VOffsetT = 8;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -4826,7 +4825,6 @@ impl<'a> Query<'a> {
     let mut builder = QueryBuilder::new(_fbb);
     builder.add_request(args.request);
     if let Some(x) = args.query { builder.add_query(x); }
-    builder.add_lenient(args.lenient);
     builder.finish()
   }
 
@@ -4845,13 +4843,6 @@ impl<'a> Query<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Query>>(Query::VT_QUERY, None).unwrap()}
   }
-  #[inline]
-  pub fn lenient(&self) -> bool {
-    // Safety:
-    // Created from valid Table for this object
-    // which contains a valid value in this slot
-    unsafe { self._tab.get::<bool>(Query::VT_LENIENT, Some(false)).unwrap()}
-  }
 }
 
 impl ::flatbuffers::Verifiable for Query<'_> {
@@ -4862,7 +4853,6 @@ impl ::flatbuffers::Verifiable for Query<'_> {
     v.visit_table(pos)?
      .visit_field::<u64>("request", Self::VT_REQUEST, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Query>>("query", Self::VT_QUERY, true)?
-     .visit_field::<bool>("lenient", Self::VT_LENIENT, false)?
      .finish();
     Ok(())
   }
@@ -4870,7 +4860,6 @@ impl ::flatbuffers::Verifiable for Query<'_> {
 pub struct QueryArgs<'a> {
     pub request: u64,
     pub query: Option<::flatbuffers::WIPOffset<super::ids::Query<'a>>>,
-    pub lenient: bool,
 }
 impl<'a> Default for QueryArgs<'a> {
   #[inline]
@@ -4878,7 +4867,6 @@ impl<'a> Default for QueryArgs<'a> {
     QueryArgs {
       request: 0,
       query: None, // required field
-      lenient: false,
     }
   }
 }
@@ -4895,10 +4883,6 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> QueryBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_query(&mut self, query: ::flatbuffers::WIPOffset<super::ids::Query<'b >>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Query>>(Query::VT_QUERY, query);
-  }
-  #[inline]
-  pub fn add_lenient(&mut self, lenient: bool) {
-    self.fbb_.push_slot::<bool>(Query::VT_LENIENT, lenient, false);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> QueryBuilder<'a, 'b, A> {
@@ -4921,7 +4905,6 @@ impl ::core::fmt::Debug for Query<'_> {
     let mut ds = f.debug_struct("Query");
       ds.field("request", &self.request());
       ds.field("query", &self.query());
-      ds.field("lenient", &self.lenient());
       ds.finish()
   }
 }

@@ -31,7 +31,6 @@ fn largest_details_survive_a_snapshot_and_the_death_of_all_nodes() {
     let options = cluster.options(Routing::Any, TIMEOUT);
     let to = ["gallery".to_owned()];
     Client::new(options.clone()).unwrap().register("gallery").unwrap();
-    // The cluster is new, and may not have enabled its version yet.
     let sender = Sender::connect(options.clone(), "camera").unwrap();
     let submit = |number| sender.start(Image::new(picture()).description(largest(number)).to(&to)).unwrap();
     for pending in (1..=IMAGES).map(submit).collect::<Vec<_>>() {

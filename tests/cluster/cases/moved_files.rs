@@ -1,6 +1,6 @@
 //! `helio inbox` is stopped before each system call that changes its folder, beside a program that moves files away.
 //!
-//! `HELIO_RELEASED` may name the program of release 0.6.0, which then runs in between. Otherwise today's program does.
+//! `HELIO_RELEASED` may name the program of release 0.7.0, which then runs in between. Otherwise today's program does.
 
 mod fixture;
 mod power;

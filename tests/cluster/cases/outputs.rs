@@ -189,8 +189,6 @@ fn second_attempt_loses_no_output_whatever_their_order_or_names() {
 fn second_attempt_loses_no_sealed_output() {
     let fixture = Fixture::new();
     fixture.helio("register vault --seal --seal-key vault.key", &[]);
-    // The first route waits until the new cluster has enabled protocol 14.
-    fixture.route("line", "review");
     fixture.shoot("detect");
     for (bytes, is_done, waiting) in [(2 << 20, false, 20), (1, true, 41)] {
         let mut worker = fixture.worker("detect", "vault");
@@ -264,8 +262,6 @@ fn no_output_overtakes_a_refused_one_after_a_worker_was_stopped() {
 #[test]
 fn no_output_overtakes_a_refused_one_in_any_attempt() {
     let fixture = Fixture::new();
-    // The first route waits until the new cluster has enabled protocol 14.
-    fixture.route("line", "review");
     fixture.shoot("detect");
     let mut worker = fixture.worker("detect", "review");
     for (crops, refused) in [("abcdef", 2), ("abcdef", 5), ("ABCDEF", 1), ("ABcDEF", 6)] {

@@ -24,7 +24,7 @@ fn arrived(fixture: &Fixture) -> Vec<String> {
     paths.iter().map(|path| fs::read_to_string(fixture.home.join(path)).unwrap()).collect()
 }
 
-/// Sends a file of the card as 0.6.0 does: its key has its number among the files of that path.
+/// Sends a file of the card as 0.7.0 does: its key has its number among the files of that path.
 fn send_as_released(fixture: &Fixture, path: &str) {
     let idempotency_key = Some(format!("seven/1/{path}"));
     let mut options = Options { idempotency_key, ..fixture.cluster.options(Routing::Any, TIMEOUT) };

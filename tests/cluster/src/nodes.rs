@@ -751,7 +751,7 @@ mod tests {
 
     #[test]
     fn cluster_stays_mixed_until_its_min_version_is_past_the_release() {
-        let release = Release { program: "released".into(), name: "0.6.0", protocol: Version(13) };
+        let release = Release { program: "released".into(), name: "0.7.0", protocol: Version(14) };
         let setup = Setup { others: vec![release], stays_mixed: true, ..Setup::new("helio") };
         let cluster = Cluster::prepare(setup).unwrap();
         fs::create_dir(cluster.data_path(2)).unwrap();
@@ -760,8 +760,8 @@ mod tests {
             fs::write(cluster.data_path(2).join("identity"), identity).unwrap();
             [1, 2, 3].map(|number| cluster.command(number).get_program().to_owned())
         };
-        assert_eq!(programs(13), ["released", "helio", "released"]);
-        assert_eq!(programs(14), ["helio"; 3]);
+        assert_eq!(programs(14), ["released", "helio", "released"]);
+        assert_eq!(programs(15), ["helio"; 3]);
     }
 
     #[test]

@@ -34,7 +34,6 @@ pub(super) fn requests(request: RequestId) -> [ClientRequest; 3] {
         ClientRequest::Query {
             request,
             query: literal!(Query { made_of: vec![LogIndex(12)], ..Query::everywhere() }).into(),
-            is_lenient: false,
         },
         ClientRequest::ChangeHistory { request, change: erasure() },
     ]

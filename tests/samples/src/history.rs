@@ -65,7 +65,7 @@ pub(super) fn requests(request: RequestId) -> Vec<ClientRequest> {
         ..Query::of("detect").at(6)
     });
     vec![
-        ClientRequest::Query { request, query: Box::new(query), is_lenient: false },
+        ClientRequest::Query { request, query: Box::new(query) },
         ClientRequest::Histories { request, first: InboxId(4) },
         ClientRequest::ChangeHistory { request, change: change(HistoryAction::Retain { retention: None }) },
         ClientRequest::Forward { request, forwarding: forwarding() },
@@ -127,11 +127,7 @@ pub(super) fn later_requests(request: RequestId) -> [ClientRequest; 2] {
         literal!(RouteStatus { route: Route::new("line").into(), revision: LogIndex(30), ..RouteStatus::default() });
     [
         ClientRequest::PreviewHistory { request, name: "detect".into(), change, counted: DeletionPreview::default() },
-        ClientRequest::Query {
-            request,
-            query: Query::of("detect").missed_by(&route, "review").into(),
-            is_lenient: false,
-        },
+        ClientRequest::Query { request, query: Query::of("detect").missed_by(&route, "review").into() },
     ]
 }
 

@@ -1,4 +1,4 @@
-//! Counts what happens to bundles, so that a test can demand that each case occurs. Checks that no older node meets one.
+//! Counts what happens to bundles, so that a test can demand that each case occurs.
 
 use std::fmt;
 
@@ -10,7 +10,6 @@ use proto::links::is_remote;
 use proto::peer::{LeaderReply, PeerMessage};
 use proto::refusal::Refusal;
 use proto::tracks::is_track;
-use proto::versions::Version;
 
 use crate::world::World;
 
@@ -45,9 +44,7 @@ cases! {
     Unreadable "Its sender leaves out an image that it cannot read.",
     WrongLength "Its body has another length than its images.",
     TakenSingly "An ingest handles its images one by one.",
-    BeforeUpgrade "It does so since some nodes do not know bundles.",
     Overloaded "It does so, and refuses some of them as too many.",
-    OlderNode "A sender that knows bundles meets a node that does not.",
     TornWrite "The power fails while a holder writes it.",
     FailedDrive "The drive fails while a holder writes it.",
     Abandoned "Its connection ends.",
@@ -120,17 +117,9 @@ enum Ending {
 impl World {
     /// Called before a core takes an input.
     pub(crate) fn watch_bundles(&mut self, at: CoreAddress, input: &Input) -> BundleStep {
-        let is_older = self.nodes[&at.node].version < Version::BUNDLES;
         let mut arrival = None;
         match input {
-            Input::Bundle { bundle, body, .. } => {
-                assert!(!is_older, "{at} gets a bundle from a client, but does not know bundles");
-                arrival = Some(self.cases_of(bundle, body));
-            }
-            // An older program may start on the emptied directory of a member, but is not admitted.
-            Input::StoreBundle { from, .. } if self.raft_status(at.node).is_some() => {
-                assert!(!is_older, "{at} gets a bundle from {from}, but does not know bundles");
-            }
+            Input::Bundle { bundle, body, .. } => arrival = Some(self.cases_of(bundle, body)),
             Input::Client { message: ClientRequest::Bundle(_), .. } => self.bundles.add(BundleCase::WrongLength),
             _ => {}
         }
@@ -165,23 +154,14 @@ impl World {
             None => {}
         }
         for reply in replies(effects) {
-            match reply {
-                ClientReply::AcceptedBundle(accepted) => {
-                    self.bundles.add_many(BundleCase::Accepted, accepted.images.len() as u64);
-                }
-                ClientReply::Welcome { version, .. } if Version(*version) < Version::BUNDLES => {
-                    self.bundles.add(BundleCase::OlderNode);
-                }
-                _ => {}
+            if let ClientReply::AcceptedBundle(accepted) = reply {
+                self.bundles.add_many(BundleCase::Accepted, accepted.images.len() as u64);
             }
         }
     }
 
     fn count_singly(&mut self, effects: &[Effect]) {
         self.bundles.add(BundleCase::TakenSingly);
-        if self.checks.enabled() < Version::BUNDLES {
-            self.bundles.add(BundleCase::BeforeUpgrade);
-        }
         if effects.iter().any(|effect| matches!(effect, Effect::ThrottleClient { .. }))
             && replies(effects).any(|reply| matches!(reply, ClientReply::Refused { refusal: Refusal::Busy, .. }))
         {

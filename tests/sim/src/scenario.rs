@@ -1190,7 +1190,7 @@ impl Run {
                 self.world.join();
             }
         }
-        let is_ordered = limits.order && !self.world.plan.is_mixed && (seed / 2).is_multiple_of(2);
+        let is_ordered = limits.order && (seed / 2).is_multiple_of(2);
         self.pipeline = if limits.pools { Some(Pipeline::new(&mut self.world, seed, is_ordered)) } else { None };
         self.history_user =
             if limits.history { Some(HistoryUser::new(&mut self.world, TaskSource::Drawing)) } else { None };

@@ -241,7 +241,7 @@ pub struct WorldPlan {
     pub is_busy: bool,
     /// Whether nodes start with the first release now and then.
     pub is_mixed: bool,
-    /// Whether senders know bundles. Otherwise they speak the protocol of 0.6.0.
+    /// Whether senders use bundles. Otherwise each image travels alone.
     pub has_bundles: bool,
     /// How long the bytes of an abandoned upload are kept, in microseconds.
     pub upload_idle: Duration,

@@ -79,7 +79,9 @@ fn every_kind_of_record_and_request_occurs() {
             healthy(seed, 5).volumes_go_missing(FaultMask::NONE);
         }
     });
-    let declared = census::declared();
+    let mut declared = census::declared();
+    // Only leaders of 0.7.0 propose it, as they enable version 14. The recorded logs replay it.
+    assert!(declared.remove("RecordBody::Elected"));
     for seed in 1..=100 {
         met.extend(census::met_in(|| run(seed, limits)));
         if met.is_superset(&declared) {

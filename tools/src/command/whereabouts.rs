@@ -169,19 +169,18 @@ fn print(indent: &str, kind: &str, image: &FoundImage) {
     );
     if image.is_damaged {
         say!("{indent}  {}: no node has its bytes any more", if image.is_erased { "erased" } else { "lost" });
-    } else {
-        say!("{indent}  {}", text_of_holders(image.holders.as_deref()));
+    } else if let Some(holders) = &image.holders {
+        say!("{indent}  {}", text_of_holders(holders));
     }
     for at in &image.receivers {
         say!("{indent}  {}", printable(&text_of(at)));
     }
 }
 
-fn text_of_holders(holders: Option<&[NodeId]>) -> String {
+fn text_of_holders(holders: &[NodeId]) -> String {
     match holders {
-        None => "stored on unknown nodes: the node that answered must be upgraded to name them".to_owned(),
-        Some([]) => "stored only on nodes that are gone, or have lost their data; see `helio status`".to_owned(),
-        Some(nodes) => format!("stored on {}", Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(" ")),
+        [] => "stored only on nodes that are gone, or have lost their data; see `helio status`".to_owned(),
+        nodes => format!("stored on {}", Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(" ")),
     }
 }
 

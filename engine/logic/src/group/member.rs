@@ -393,7 +393,6 @@ impl GroupMember {
         // Scrub before raft's tick: corruption that a snapshot covers is no reason to transfer leadership.
         self.snapshots.scrub(cx, self.manager.log_mut());
         self.manager.set_slow(self.state.ring().avoided().collect());
-        self.manager.set_enabled(self.state.enabled());
         self.manager.on_tick(cx.now);
         self.manager.tick_log_repair(cx.out);
         self.snapshots.on_tick(cx, &mut self.state, &mut self.manager);

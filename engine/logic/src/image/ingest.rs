@@ -35,7 +35,6 @@ use proto::limits::CHUNK_BYTES_MAX;
 use proto::peer::{Lane, LeaderReply, PeerMessage};
 use proto::refusal::Refusal;
 use proto::time::{Timestamp, micros};
-use proto::versions::Version;
 
 pub(crate) use self::bundles::Acceptance;
 use self::bundles::{BundleReplica, Bundles, IngestBundle};
@@ -499,12 +498,11 @@ impl IngestStage {
         uploads + bundles.flat_map(IngestBundle::undecided).count() + more > UPLOADS_PER_CLIENT_MAX
     }
 
-    /// Whether all nodes know bundles, all images of this one are new, and no limit refuses any of them.
+    /// Whether all images of this bundle are new, and no limit refuses any of them.
     fn may_take(&self, cx: &Context<'_>, quota_owner: QuotaOwner, bundle: &Bundle) -> bool {
         let count = bundle.images.len();
         let is_known = |image| self.uploads.contains_key(&image) || self.bundles.request_of(image).is_some();
-        cx.view.enabled >= Version::BUNDLES
-            && self.images() + count <= INGEST_UPLOADS_MAX
+        self.images() + count <= INGEST_UPLOADS_MAX
             && cx.requests.has_capacity_for(count)
             && !self.exceeds_share(quota_owner, count)
             && bundle.images.iter().all(|it| it.fingerprint.length <= cx.view.image_bytes_max && !is_known(it.image))

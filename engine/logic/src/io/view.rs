@@ -134,8 +134,8 @@ impl View {
             None if self.is_starting => Some("this node is starting; try again"),
             None if self.enabled >= Version::BASE => None,
             None if !self.ring.members().is_empty() => Some(
-                "the cluster is being formed or upgraded; try again. After a release before 0.6.0, it serves once a \
-                 majority of its nodes run this program: upgrade the others",
+                "the cluster is being formed or upgraded; try again. If it has not finished an upgrade to 0.7.0, it \
+                 serves once a node with this program leads: upgrade the other nodes",
             ),
             // A member that has lost its state.
             None if self.incarnation > Incarnation(0) => {

@@ -53,7 +53,7 @@ pub(super) async fn measure(
     connection.raw().reset_on_close();
     let mut test = PathTest::new(connection);
     let hello = ClientRequest::Hello {
-        version_min: Version::SELF_TEST.0,
+        version_min: Version::BASE.0,
         version_max: Version::CURRENT.0,
         cluster: core.membership.cluster(),
         target: CoreSelector::Core(core.me.core),

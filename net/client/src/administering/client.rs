@@ -13,10 +13,8 @@ use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxRequest, InboxStatus, PlacedImage, WaitingPage};
 use proto::name::check_name;
 use proto::refusal::Refusal;
-use proto::remedies;
 use proto::search::{InboxSearch, SearchPage};
 use proto::standbys::{StandbyReceiver, Standbys};
-use proto::versions::Version;
 use proto::workers::name_error;
 
 use crate::administering::cluster_choice::other_cluster;
@@ -29,7 +27,7 @@ use crate::connecting::credentials::KeySource;
 use crate::connecting::options::Options;
 use crate::connecting::runtime::Runtime;
 use crate::error::ClientError;
-use crate::limits::{ENABLING_POLL_INTERVAL, ENABLING_TIME_MAX, STANDBY_POLL_INTERVAL};
+use crate::limits::STANDBY_POLL_INTERVAL;
 
 /// What has become of an accepted image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -231,12 +229,6 @@ impl AsyncClient {
     /// The latest elections, the oldest first. A node without a leader tells those that it knows.
     #[doc(hidden)]
     pub async fn elections(&mut self) -> Result<Vec<Election>, ClientError> {
-        // An older node would end the connection. Once the version is enabled, there is none.
-        if self.status().await?.enabled < Version::ELECTIONS {
-            let problem = format!("a cluster lists its elections once it has enabled version {}", Version::ELECTIONS);
-            let text = remedies::with_upgrade_steps(&problem, &["upgrade and start every node".to_owned()]);
-            return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
-        }
         let RpcReply::Elections(elections) = self.ask("asking for the elections", Rpc::Elections).await? else {
             mismatched_reply()
         };
@@ -444,16 +436,11 @@ impl AsyncClient {
             let text = text.replace("a worker's", "a receiver's");
             return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
         }
-        self.await_version(Version::STANDBYS, "receivers can stand by").await?;
         Ok(self.ask_about_standbys(Some(standby)).await?.has_turn)
     }
 
     /// The receivers that stand by for inboxes which the key may read, each inbox's in the order of their turns.
     pub async fn standbys(&mut self) -> Result<Vec<StandbyReceiver>, ClientError> {
-        // An older node would end the connection.
-        if self.status().await?.enabled < Version::STANDBYS {
-            return Ok(Vec::new());
-        }
         Ok(self.ask_about_standbys(None).await?.waiting)
     }
 
@@ -462,24 +449,6 @@ impl AsyncClient {
             mismatched_reply()
         };
         Ok(standbys)
-    }
-
-    /// Waits while the cluster is enabling a version, and fails if older nodes keep it from that. Only then is there no
-    /// node that would misread a request which needs it.
-    pub(super) async fn await_version(&mut self, version: Version, feature: &str) -> Result<(), ClientError> {
-        let started = Instant::now();
-        loop {
-            let status = self.status().await?;
-            if status.enabled >= version {
-                return Ok(());
-            }
-            if status.version < version || !status.is_enabling || started.elapsed() >= ENABLING_TIME_MAX {
-                let problem = format!("{feature} once the cluster has enabled version {version}");
-                let text = remedies::with_upgrade_steps(&problem, &["upgrade and start every node".to_owned()]);
-                return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
-            }
-            self.runtime.sleep(ENABLING_POLL_INTERVAL).await;
-        }
     }
 
     /// Sets the deadline of later calls, unless the connection is shared.

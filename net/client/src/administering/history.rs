@@ -12,7 +12,6 @@ use proto::inboxes::{InboxDrop, InboxStatus, PlacedImage};
 use proto::query::{Findings, FoundImage, Query};
 use proto::refusal::Refusal;
 use proto::timelines::{ImageProof, TimelinePosition, Timelines};
-use proto::versions::Version;
 
 use crate::administering::chunk_reader::ChunkReader;
 use crate::administering::client::{AsyncClient, Client, mismatched_reply};
@@ -283,12 +282,9 @@ impl AsyncClient {
         Ok(page.archives)
     }
 
-    /// Records that images of a pool go to this archive. It does nothing until the cluster is upgraded.
+    /// Records that images of a pool go to this archive.
     #[doc(hidden)]
     pub async fn note_archive(&mut self, pool: &InboxStatus, address: &str, id: u64) -> Result<(), ClientError> {
-        if self.status().await?.enabled < Version::KNOWN_ARCHIVES {
-            return Ok(());
-        }
         let body = HistoryAction::NoteArchive { address: truncate_address(address).to_owned(), id };
         self.change_history(HistoryChange { name: pool.name.clone(), inbox: pool.inbox, body }).await.map(drop)
     }

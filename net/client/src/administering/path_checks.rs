@@ -26,9 +26,10 @@ pub(super) async fn check_path(client: &mut AsyncClient, query: &Query) -> Resul
     Ok(())
 }
 
-/// Refuses to erase by a path that the cluster still takes for a part.
+/// Refuses to erase by a path that the cluster still takes for a part. A node of 0.7.0 does, and serves clients,
+/// until its cluster has enabled the base.
 pub(super) async fn check_erasable(client: &mut AsyncClient, query: &Query) -> Result<(), ClientError> {
-    if !query.has_plain_path() || client.status().await?.enabled >= Version::WHOLE_PATHS {
+    if !query.has_plain_path() || client.status().await?.enabled >= Version::BASE {
         return Ok(());
     }
     let path = &query.path;

@@ -8,7 +8,6 @@ use proto::name::check_name;
 use proto::pools::{InboxAction, InboxChange, InboxChanged, PLACES_MAX};
 use proto::refusal::Refusal;
 use proto::rules::Rules;
-use proto::versions::Version;
 use proto::workers::WorkerInfo;
 
 use crate::administering::client::{AsyncClient, Client, mismatched_reply};
@@ -54,10 +53,6 @@ impl AsyncClient {
         public: &str,
     ) -> Result<InboxId, ClientError> {
         check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
-        // An older node would drop these fields, and register a pool without any order.
-        if !order_by.is_empty() || rules.is_stopping_keys() {
-            self.await_version(Version::ORDERED_POOLS, "pools can be ordered by a key").await?;
-        }
         let body = InboxAction::Configure { is_pool, rules, seal: public.to_owned(), order_by: order_by.to_owned() };
         Ok(self.change_inbox(name, InboxId(0), body).await?.inbox)
     }

@@ -117,7 +117,7 @@ pub enum Rpc {
     Timelines,
     /// Only the newest timeline that the node knows.
     Timeline,
-    /// The latest elections. `Version::ELECTIONS` must be enabled.
+    /// The latest elections.
     Elections,
     /// See `ClientRequest::Activity`.
     Activity(String, InboxId),
@@ -633,7 +633,7 @@ impl RequestSession {
                     is_fresh: false,
                     wait_ms: *wait_ms,
                 },
-                Rpc::Query(query) => ClientRequest::Query { request, query: query.clone(), is_lenient: true },
+                Rpc::Query(query) => ClientRequest::Query { request, query: query.clone() },
                 Rpc::Histories(first) => ClientRequest::Histories { request, first: *first },
                 Rpc::ChangeHistory(change) => ClientRequest::ChangeHistory { request, change: change.clone() },
                 Rpc::Routes(first, is_fresh) => {

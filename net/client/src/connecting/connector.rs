@@ -189,8 +189,8 @@ impl NodeConnector {
         }
     }
 
-    /// Makes the connector wait until the cluster has enabled `Version::BASE`. A new cluster of 0.6.0 welcomes clients
-    /// a few seconds before that, and would drop the details of images, or their order.
+    /// Makes the connector wait until the cluster has enabled `Version::BASE`. A node of 0.7.0 welcomes clients before
+    /// that, while others may run an older program, whose answers do not say which outputs of a job are in doubt.
     pub fn for_images(self) -> NodeConnector {
         NodeConnector { sends_images: true, ..self }
     }

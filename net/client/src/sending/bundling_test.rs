@@ -15,10 +15,10 @@ use crate::connecting::actions::{RequestKey, Routing, SessionAction};
 use crate::connecting::scripted::{at_ms, compare, options};
 use crate::sending::events::{ImageJob, PoolInput, SenderEvent, SenderInput};
 
-/// With an open session at a node that knows bundles, and the first window.
+/// With an open session, and the first window.
 fn with_window() -> SenderScript {
-    let mut script = SenderScript::new(options(&["a", "b", "c"], Routing::Any));
-    script.run("0 start\n 0 current 1\n 0 opened");
+    let mut script = SenderScript::with_bundles(options(&["a", "b", "c"], Routing::Any));
+    script.run("0 start\n 0 up 1\n 0 opened");
     script
 }
 
@@ -164,7 +164,7 @@ fn after_a_lost_connection_each_image_is_asked_for_and_only_missing_bytes_are_se
          begin s7.3 low 2 to a
          ! 2 durable 9
          chunk s7.3 @0 +9";
-    compare(&text_of(script, "4 current 2\n 5 answer 2 9\n 5 answer 3 0"), expected);
+    compare(&text_of(script, "4 up 2\n 5 answer 2 9\n 5 answer 3 0"), expected);
 }
 
 #[test]

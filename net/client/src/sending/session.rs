@@ -30,7 +30,6 @@ use proto::links::inbox_for;
 use proto::name::{NameError, check_file_name, check_name, check_receiver};
 use proto::refusal::Refusal;
 use proto::time::Timestamp;
-use proto::versions::Version;
 
 use crate::connecting::actions::{
     ConnectionId, RequestKey, Routing, SessionAction, SessionFailure, SessionOptions, Welcome,
@@ -85,8 +84,8 @@ pub struct SenderSession {
     credit: u64,
     spent: u64,
     image_bytes_max: u64,
-    /// The node of this connection knows bundles.
-    takes_bundles: bool,
+    /// See `forgo_bundles`.
+    sends_bundles: bool,
     /// Set while the first waiting image waits for others to join its bundle.
     linger_until: Option<Timestamp>,
     /// While successors of accepted images are awaited: how many that bundle lacks.
@@ -150,7 +149,7 @@ impl SenderSession {
             credit: 0,
             spent: 0,
             image_bytes_max: u64::MAX,
-            takes_bundles: false,
+            sends_bundles: true,
             linger_until: None,
             lacking: 0,
             refill: Refill::default(),
@@ -161,6 +160,11 @@ impl SenderSession {
             retries_end: Timestamp::ZERO,
             tick_at: Timestamp::MAX,
         })
+    }
+
+    /// Sends every image alone, as on a slow network. For the simulator and tests, which cover both ways.
+    pub fn forgo_bundles(&mut self) {
+        self.sends_bundles = false;
     }
 
     /// Takes one input, and appends any number of actions in the order in which they must be carried out.
@@ -401,7 +405,6 @@ impl SenderSession {
         self.spent = 0;
         self.credit_at = now;
         self.image_bytes_max = welcome.image_bytes_max;
-        self.takes_bundles = Version(welcome.version) >= Version::BUNDLES;
         self.accepted_here = 0;
         self.accepted_at = now;
         self.retries_end = self.retries_end.max(now); // A pause may have ended while there was no connection.
@@ -808,7 +811,7 @@ impl SenderSession {
 
     fn next_departure(&self, now: Timestamp) -> Departure {
         // On a slow network, a bundle would delay its first image, and be lost whole with its connection.
-        if !self.takes_bundles || self.connector.is_slow() || self.prior_sequence == Some(self.next_sequence) {
+        if !self.sends_bundles || self.connector.is_slow() || self.prior_sequence == Some(self.next_sequence) {
             return Departure::Alone;
         }
         let window = self.window.as_ref().map_or(SESSION_WINDOW, SendWindow::size) as usize;

@@ -6,12 +6,9 @@ use proto::client::{ClientReply, ImageHead};
 use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, RequestId, Sequence, SessionId};
 use proto::limits::{RECEIVERS_MAX, SESSION_WINDOW};
 use proto::time::Timestamp;
-use proto::versions::Version;
 
 use crate::connecting::actions::{ConnectionInput, RequestKey, Routing, SessionAction, SessionOptions};
-use crate::connecting::scripted::{
-    ScriptedConnections, at_ms, bytes, client_of, compare, number, options, refusal, welcome,
-};
+use crate::connecting::scripted::{ScriptedConnections, at_ms, bytes, client_of, compare, number, options, refusal};
 use crate::sending::events::{ImageJob, KeyedId, SenderEvent, SenderInput, SenderSession};
 
 const SESSION: SessionId = SessionId(7);
@@ -24,7 +21,14 @@ pub(super) struct SenderScript {
 }
 
 impl SenderScript {
+    /// With a session that sends each image alone.
     pub fn new(options: SessionOptions) -> SenderScript {
+        let mut script = SenderScript::with_bundles(options);
+        script.session.forgo_bundles();
+        script
+    }
+
+    pub fn with_bundles(options: SessionOptions) -> SenderScript {
         let session = SenderSession::new(options, "sender").unwrap();
         SenderScript { session, connections: ScriptedConnections::default(), request: 0, text: String::new() }
     }
@@ -111,12 +115,6 @@ impl SenderScript {
         };
         let reply = match words {
             ["start"] => return SenderInput::Start,
-            ["current", node] => {
-                let mut welcome = welcome(number(node), "");
-                welcome.version = Version::CURRENT.0;
-                let connection = self.connections.connection();
-                return SenderInput::Connection(ConnectionInput::Connected { connection, welcome });
-            }
             ["tick"] => return SenderInput::Tick,
             ["withdraw", key, unsent] => {
                 return SenderInput::Withdraw { key: RequestKey(number(key)), unsent: number(unsent) };

@@ -1,6 +1,6 @@
 //! Clusters of mixed versions: which program a node runs at each start, and an operator who finishes the upgrade.
 //!
-//! A node of 0.6.0 is today's logic with `Version::BASE`. The logs of older releases are replayed by
+//! A node of 0.7.0 is today's logic with `Version::BASE`. The logs of older releases are replayed by
 //! `tests/sim/tests/logs.rs`.
 
 use std::time::Duration;
@@ -98,7 +98,7 @@ impl Run {
     }
 
     /// One node after the other is upgraded, and one goes back meanwhile. The last one is down for long. `false` if the
-    /// seed did not draw a cluster whose third node runs 0.6.0.
+    /// seed did not draw a cluster whose third node runs 0.7.0.
     pub fn upgrade_with_second_thoughts(&mut self) -> bool {
         let [first, second, third] = [1, 2, 3].map(NodeId);
         if self.world.nodes[&third].version != Version::BASE {

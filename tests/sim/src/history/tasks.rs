@@ -162,9 +162,6 @@ impl HistoryTask {
                 !checks.history.is_available(*place) || checks.state().inboxes().name_of(place.0).is_none()
             }
             (HistoryTask::Ask(_) | HistoryTask::Plan(..) | HistoryTask::Replay(_), Refusal::NoSpace) => true,
-            (HistoryTask::Ask(Rpc::ChangeHistory(change)), Refusal::VersionUnsupported) => {
-                change.min_version() > proto::versions::Version::BASE
-            }
             (HistoryTask::Ask(Rpc::ChangeHistory(change)), Refusal::BadRequest)
                 if let HistoryAction::Erase { record, .. } = change.body =>
             {

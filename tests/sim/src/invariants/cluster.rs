@@ -58,7 +58,6 @@ use crate::world::Disks;
 /// Numbers of raft's message types.
 const APPEND_RESPONSE: u8 = 4;
 const VOTE_RESPONSE: u8 = 6;
-const TIMEOUT_NOW: u8 = 14;
 /// Buffers that one core may hold: its cache and all transfers under way.
 const BUFFERS_MAX: usize = 4096;
 
@@ -587,9 +586,6 @@ impl Checks {
         {
             let is_kept = vote.term > message.term || (vote.term, vote.voted) == (message.term, message.to);
             assert!(is_kept, "{} votes for {} but has {vote:?} on disk", message.from, message.to);
-        }
-        if message.kind == TIMEOUT_NOW && !message.context.is_empty() {
-            assert!(self.state.enabled() >= Version::ELECTIONS, "a node of 0.6.0 would refuse {message:?}");
         }
         if message.kind == APPEND_RESPONSE {
             // The entries may have been durable, and replaced by a newer leader's before the acknowledgement is sent.

@@ -7,7 +7,6 @@ use logic::group::state::State;
 use proto::elections::{ELECTIONS_MAX, Election, ElectionCause};
 use proto::ids::NodeId;
 use proto::record::RecordBody;
-use proto::versions::Version;
 
 /// What the simulator has seen of a committed entry's term.
 pub(crate) struct TermFacts<'a> {
@@ -28,10 +27,9 @@ pub(crate) struct ElectionChecks {
 impl ElectionChecks {
     /// `state` has just applied the record.
     pub fn after(&mut self, record: &RecordBody, facts: &TermFacts<'_>, state: &State) {
-        let is_enabled = state.enabled() >= Version::ELECTIONS;
         let election = match record {
-            RecordBody::Timeline { election: Some(election), .. } | RecordBody::Elected { election } => *election,
-            RecordBody::Timeline { election: None, .. } => return assert!(!is_enabled, "{record:?} has no election"),
+            RecordBody::Timeline { election: Some(election), .. } => *election,
+            RecordBody::Timeline { election: None, .. } => panic!("{record:?} has no election"),
             _ => return,
         };
         assert_eq!(election.term.0, facts.term, "{election:?} is in another term");
@@ -41,10 +39,7 @@ impl ElectionChecks {
         let has_led = |node: NodeId| facts.leaders.range(..facts.term).any(|(_, leader)| *leader == node);
         assert!(election.cause.former().is_none_or(has_led), "{election:?} names a node that never led");
         assert!(election.cause != ElectionCause::LostMajority || has_led(election.leader), "{election:?}");
-        // Until then, older programs drop the election, so no state may keep it.
-        if is_enabled {
-            self.listed.push(election);
-        }
+        self.listed.push(election);
         let kept = &self.listed[self.listed.len().saturating_sub(ELECTIONS_MAX)..];
         assert_eq!(Vec::from_iter(state.elections().all()), kept, "after {record:?}");
     }

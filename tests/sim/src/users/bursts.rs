@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use proto::bundles::{BUNDLE_IMAGE_BYTES_MAX, BUNDLE_IMAGES_MAX, Bundle};
 use proto::client::{ClientRequest, CoreSelector};
-use proto::ids::{CoreAddress, CoreId, NodeId};
+use proto::ids::{CoreAddress, CoreId};
 use proto::limits::CHUNK_BYTES_MAX;
-use proto::versions::Version;
 
 use crate::bundle_cases::BundleCase;
 use crate::environment::disk::ChunkFacts;
@@ -95,9 +94,8 @@ impl Run {
 
     /// Somebody sends a part of the sender's last bundles again, at any core, and ignores the replies.
     fn repeat_bundle(&mut self, sender: usize) {
-        let knows_bundles = |node: &NodeId| self.world.nodes[node].version >= Version::BUNDLES;
-        let nodes = Vec::from_iter(self.world.nodes().into_iter().filter(knows_bundles));
-        let Some(mut last) = self.senders[sender].last_bundles.clone().filter(|_| !nodes.is_empty()) else { return };
+        let nodes = self.world.nodes();
+        let Some(mut last) = self.senders[sender].last_bundles.clone() else { return };
         let random = &mut self.fault_random;
         let mut part = last.split_off(random.within(0, last.bytes.len() as u64) as usize);
         part.split_off(1 + random.within(0, part.bytes.len() as u64) as usize);

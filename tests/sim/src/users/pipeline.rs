@@ -335,8 +335,7 @@ impl RogueWorker {
         let inbox = common.pools[self.pool];
         let mut images = world.checks.pools.images();
         images.retain(|((pool, _), _)| *pool == inbox);
-        let needed = if common.is_ordered() { Version::ORDERED_POOLS } else { Version::BASE };
-        if world.checks.enabled() < needed || common.is_ending && images.is_empty() && inbox.0 > 0 {
+        if world.checks.enabled() < Version::BASE || common.is_ending && images.is_empty() && inbox.0 > 0 {
             return None;
         }
         if inbox.0 == 0 {

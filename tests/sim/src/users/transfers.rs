@@ -21,7 +21,6 @@ use proto::pools::PoolPlace;
 use proto::refusal::Refusal;
 use proto::ring::serving_core;
 use proto::time::Timestamp;
-use proto::versions::Version;
 
 use crate::bundle_cases::BundleCase;
 use crate::environment::disk::ChunkFacts;
@@ -153,6 +152,15 @@ pub(crate) fn options(world: &mut World, routing: Routing) -> SessionOptions {
     }
 }
 
+/// A sender's session. It sends bundles only if the world's plan has them.
+pub(crate) fn sender_session(world: &World, options: SessionOptions, name: &str) -> SenderSession {
+    let mut session = SenderSession::new(options, name).expect("a valid name");
+    if !world.plan.has_bundles {
+        session.forgo_bundles();
+    }
+    session
+}
+
 impl UserConnections {
     pub fn connect(
         &mut self,
@@ -176,7 +184,7 @@ impl UserConnections {
         };
         let hello = ClientRequest::Hello {
             version_min: PROTOCOL_VERSION_MIN,
-            version_max: if world.plan.has_bundles { PROTOCOL_VERSION_MAX } else { Version::BASE.0 },
+            version_max: PROTOCOL_VERSION_MAX,
             cluster,
             target,
             credentials: Vec::new(),
@@ -289,7 +297,7 @@ impl SenderUser {
 
     fn with(world: &mut World, name: &str, options: SessionOptions, site: Option<NodeId>) -> SenderUser {
         let routing = options.routing;
-        let session = SenderSession::new(options, name).expect("a valid name");
+        let session = sender_session(world, options, name);
         let mut user = SenderUser {
             name: name.to_owned(),
             routing,
@@ -442,7 +450,8 @@ impl SenderUser {
         if let Some(chain) = &mut self.chain {
             *chain = KeyedImages::default();
         }
-        self.session = SenderSession::new(options(world, self.routing), &self.name).expect("a valid name");
+        let options = options(world, self.routing);
+        self.session = sender_session(world, options, &self.name);
         if self.ignores_queues {
             self.session.ignore_queues();
         }

@@ -18,7 +18,9 @@ use proto::time::Timestamp;
 use proto::tracks::track_secret;
 
 use crate::random::Random;
-use crate::users::transfers::{InboxUser, UserConnections, chunk_facts, connect_anywhere, fingerprint, options};
+use crate::users::transfers::{
+    InboxUser, UserConnections, chunk_facts, connect_anywhere, fingerprint, options, sender_session,
+};
 use crate::world::{ClientEvent, World};
 
 pub(crate) const RECEIVER: &str = "vault";
@@ -127,7 +129,8 @@ impl FolderWatcher {
         if self.process.is_some() && !self.is_ending {
             self.restart(world);
         } else if self.process.is_none() && (!self.is_ending || self.journal.unsure.is_some()) {
-            self.process = Some(SenderSession::new(options(world, Routing::Any), SENDER).expect("a valid name"));
+            let options = options(world, Routing::Any);
+            self.process = Some(sender_session(world, options, SENDER));
             self.switch_at = world.now + Duration::from_secs(2);
             self.step(world, SenderInput::Start);
             self.step(world, SenderInput::OpenKey { key: OPENING, secret: secret() });

@@ -9,7 +9,6 @@ use proto::cluster_change::{ClusterSettings, LeaveMode};
 use proto::grants::{Grant, KeyId};
 use proto::ids::ClusterId;
 use proto::links::{ALL_REMOTE, Link, link_of};
-use proto::versions::Version;
 
 use crate::error::{ApplyError, Error};
 use crate::inboxes::{history, pages};
@@ -22,9 +21,6 @@ const FORMING_PAUSE: Duration = Duration::from_millis(100);
 /// begun.
 pub struct CurrentDefinitions {
     pub cluster: ClusterId,
-    /// Whether this is a new cluster of 0.6.0 in which a founder failed in its first second. It chooses its defaults
-    /// when that node is back.
-    pub awaits_founder: bool,
     pub settings: ClusterSettings,
     pub retain_ms: u64,
     pub nodes: usize,
@@ -98,7 +94,6 @@ impl CurrentDefinitions {
         let (keys, sign_ins): (Vec<_>, Vec<_>) = client.keys()?.into_iter().partition(|key| key.parent.is_none());
         let mut current = CurrentDefinitions {
             cluster: status.cluster,
-            awaits_founder: status.enabled < Version::BASE,
             settings: settings::changed(&status.settings, &limits),
             retain_ms: histories.default_ms,
             nodes: status.ring.members().len(),

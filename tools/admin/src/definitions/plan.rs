@@ -72,10 +72,6 @@ impl<'a> ApplyPlan<'a> {
         prunes: bool,
         observer: &dyn Observer,
     ) -> Result<ApplyPlan<'a>, Error> {
-        let ClusterSettings { inbox_images_max, inbox_bytes_max, .. } = desired.settings;
-        if current.awaits_founder && desired.retain_ms.or(inbox_images_max).or(inbox_bytes_max).is_some() {
-            return Err(ApplyError::DefaultsUndecided.into());
-        }
         let mut plan = ApplyPlan { changes: Vec::new(), kept: Vec::new(), desired, current, prunes };
         let last = settings::changed(&current.settings, &desired.settings);
         let first = plan.loosened(&last)?;

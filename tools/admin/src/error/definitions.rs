@@ -13,8 +13,6 @@ pub enum ApplyError {
     Invalid { reason: String },
     #[error("the cluster is still forming or upgrading, or has no leader: see `helio status`, and try again")]
     StillForming,
-    #[error("the cluster has not chosen its defaults, which may replace these settings: start all nodes first")]
-    DefaultsUndecided,
     #[error("copies = {copies} needs as many nodes: add nodes first, or lower it in the file")]
     TooFewNodes { copies: u8 },
     #[error("max_{unit} is above the cluster's limit: raise inbox_{unit}_max in [settings]")]
@@ -59,7 +57,7 @@ impl ApplyError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             ApplyError::Invalid { .. } => ErrorKind::Usage,
-            ApplyError::StillForming | ApplyError::DefaultsUndecided => ErrorKind::Unreachable,
+            ApplyError::StillForming => ErrorKind::Unreachable,
             ApplyError::TooFewNodes { .. }
             | ApplyError::AboveClusterLimit { .. }
             | ApplyError::InboxConflict { .. }

@@ -31,12 +31,9 @@ pub struct ArchiveArguments {
     /// The archive to write to, which --create has made.
     #[arg(long, value_name = "ARCHIVE", required_unless_present_any = ["verify", "create", "list", "forget"])]
     pub to: Option<PathBuf>,
-    /// Has no effect. The services and programs of 0.6.0 give it.
-    #[arg(long, requires = "to", hide = true)]
-    no_create: bool,
     /// Create an archive in this empty directory or bucket. It needs no cluster.
     #[arg(long, value_name = "ARCHIVE", help_heading = "Managing archives")]
-    #[arg(conflicts_with_all = ["name", "to", "no_create", "follow", "jobs", "metrics_file", "verify", "since", "until"])]
+    #[arg(conflicts_with_all = ["name", "to", "follow", "jobs", "metrics_file", "verify", "since", "until"])]
     pub create: Option<PathBuf>,
     /// List the archives that the cluster knows. `helio erase --everywhere` must name them all.
     #[arg(long, conflicts_with_all = ["name", "to", "create", "verify", "follow", "jobs", "metrics_file", "forget"])]

@@ -14,7 +14,7 @@ use super::arguments::ArchiveArguments;
 use crate::terminal::exit::{Cause, Failure};
 use crate::terminal::table::Table;
 
-/// How often an archiver asks whether the cluster knows its archive: it may have been upgraded, restored or told to
+/// How often an archiver asks whether the cluster knows its archive: it may have been restored or told to
 /// forget.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(10);
 

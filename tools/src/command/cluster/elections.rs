@@ -1,24 +1,15 @@
 //! `helio cluster elections`: lists the last changes of the leader.
 
-use std::thread;
-use std::time::{Duration, Instant};
-
 use admin::access::connect::{self, Nodes};
 use admin::text::local_time;
 use clap::Args;
-use heliograph::Client;
 use proto::elections::ELECTIONS_MAX;
-use proto::versions::Version;
 use serde_json::{Value, json};
 
 use crate::output::elections::{json_of, text_of_cause};
 use crate::terminal::exit::Failure;
 use crate::terminal::notices::Stderr;
 use crate::terminal::table::Table;
-
-/// How long a cluster may take to enable its version, and how often it is asked meanwhile.
-const ENABLING_MAX: Duration = Duration::from_secs(5);
-const ENABLING_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -49,7 +40,6 @@ pub struct ElectionsArguments {
 /// Prints the elections, the oldest first.
 pub fn run(arguments: &ElectionsArguments) -> Result<(), Failure> {
     let (_monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
-    wait_while_enabling(&mut client, ENABLING_MAX.min(arguments.nodes.deadline()))?;
     let all = client.elections()?;
     let (older, shown) = all.split_at(all.len().saturating_sub(arguments.limit.into()));
     if !older.is_empty() {
@@ -70,16 +60,4 @@ pub fn run(arguments: &ElectionsArguments) -> Result<(), Failure> {
     }
     say!("{}", if table.is_empty() { "no elections".to_owned() } else { table.render() });
     Ok(())
-}
-
-/// A cluster that has just formed begins its list a moment later, and must not be told to upgrade.
-fn wait_while_enabling(client: &mut Client, timeout: Duration) -> Result<(), Failure> {
-    let started = Instant::now();
-    loop {
-        let status = client.status()?;
-        if status.enabled >= Version::ELECTIONS || !status.is_enabling || started.elapsed() >= timeout {
-            return Ok(());
-        }
-        thread::sleep(ENABLING_POLL_INTERVAL);
-    }
 }

@@ -14,7 +14,6 @@ use heliograph::Options;
 use heliograph::health::{rate_text, time_text};
 use proto::ids::NodeId;
 use proto::selftest::SELF_TEST_MS_MAX;
-use proto::versions::Version;
 use serde_json::{Value, json};
 
 use super::arguments::SelfTestArguments;
@@ -36,10 +35,6 @@ pub(super) fn run(arguments: &SelfTestArguments) -> Result<(), Failure> {
             Cause::Refused,
             "only an administrator may run the self-test: name that key with --key",
         ));
-    }
-    if newest.enabled < Version::SELF_TEST {
-        let text = "the self-test needs release 0.7.0 on all nodes: `helio cluster upgraded` names those that lack it";
-        return Err(Failure::new(Cause::Refused, text));
     }
     let options = Options { cluster: newest.cluster, ..connect::options(&arguments.nodes)? };
     let is_encrypted = options.key.is_some();

@@ -80,7 +80,7 @@ pub enum RecordKind {
     Found,
     /// A leader begins its timeline, and says why it was elected.
     Timeline,
-    /// Each timeline, and the entry with which a new or upgraded cluster begins to list its elections.
+    /// Each timeline, and the entry with which a cluster of 0.7.0 began to list its elections.
     Election,
     /// A node was removed.
     Removed,

@@ -52,8 +52,6 @@ pub(super) struct LeaderTransfer {
     pub is_shutting_down: bool,
     /// The reason of the last attempt.
     reason: Option<HandOverReason>,
-    /// Whether the transferee may be told the reason. A node of 0.6.0 would refuse the whole message.
-    pub tells_reason: bool,
 }
 
 impl LeaderTransfer {
@@ -169,7 +167,7 @@ impl LeaderTransfer {
     pub fn stamp(&self, messages: &mut [RaftMessage]) {
         let Some(reason) = self.reason else { return };
         for message in messages {
-            if self.tells_reason && kind_of(message.kind) == Some(MessageType::MsgTimeoutNow) {
+            if kind_of(message.kind) == Some(MessageType::MsgTimeoutNow) {
                 message.context = vec![reason.code()];
             }
         }

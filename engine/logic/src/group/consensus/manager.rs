@@ -24,7 +24,6 @@ use proto::codec::voters_in;
 use proto::elections::ElectionCause;
 use proto::ids::{LogIndex, NodeId, Term};
 use proto::peer::{PeerMessage, RaftEntry, RaftMessage};
-use proto::versions::Version;
 use raft::eraftpb::{ConfState, Entry, Message, MessageType};
 use raft::{GetEntriesContext, ProgressState, RawNode, StateRole};
 
@@ -722,11 +721,6 @@ impl RaftManager {
         {
             self.raw.transfer_leader(transferee.0);
         }
-    }
-
-    /// Sets the version that the cluster has enabled, and so what the other voters understand.
-    pub fn set_enabled(&mut self, enabled: Version) {
-        self.elections.transfer.tells_reason = enabled >= Version::ELECTIONS;
     }
 
     /// Replaces the set of slow nodes.

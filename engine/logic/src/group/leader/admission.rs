@@ -651,14 +651,14 @@ impl Proposer {
         let change = match body {
             RecordBody::RingChange { rejoin: Some(_), .. } => Some(ExclusiveChange::Incarnation),
             RecordBody::Enable { .. } => Some(ExclusiveChange::Version),
-            RecordBody::Timeline { .. } | RecordBody::Elected { .. } => Some(ExclusiveChange::Timeline),
+            RecordBody::Timeline { .. } => Some(ExclusiveChange::Timeline),
             RecordBody::Leave { .. } => Some(ExclusiveChange::Removal),
             _ => None,
         };
         self.due.push((ProposalWaiter { origin: asker, key, change, ..ProposalWaiter::default() }, body));
     }
 
-    /// Proposes a `Timeline` or `Elected` before all other records of this turn, unless one of them is under way.
+    /// Proposes a `Timeline` before all other records of this turn, unless one is under way.
     pub fn begin_term(&mut self, record: RecordBody) {
         if self.waiters().all(|waiter| waiter.change != Some(ExclusiveChange::Timeline)) {
             self.propose(None, record);

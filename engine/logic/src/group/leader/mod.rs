@@ -144,8 +144,8 @@ impl LeaderDuties {
         }
     }
 
-    /// Begins this term's timeline before its other records, and again if a full log has refused it. Also sees to it
-    /// that the state has this term's election. This node must serve.
+    /// Begins this term's timeline before its other records, and again if a full log has refused it. This node must
+    /// serve.
     pub fn begin_term(
         &mut self,
         cx: &Context<'_>,
@@ -155,17 +155,15 @@ impl LeaderDuties {
         directory: u64,
     ) {
         self.update_leadership(state, true, cx.now);
+        if state.timelines().is_open() {
+            return;
+        }
         let term = manager.status().term;
         let time_ms = self.leadership.as_ref().expect("it was noted above").wall_time_then.as_millis();
         let election = Election { term, leader: cx.me.node, time_ms, cause: manager.election_cause() };
-        if !state.timelines().is_open() {
-            let entropy = [config.entropy[1], term.0, cx.now.wall.as_millis()];
-            let id = crc64(entropy.map(u64::to_le_bytes).as_flattened()).max(1);
-            let election = if config.version >= Version::ELECTIONS { Some(election) } else { None };
-            self.proposer.begin_term(RecordBody::Timeline { id, directory, election });
-        } else if state.enabled() >= Version::ELECTIONS && state.elections().ends_before(term) {
-            self.proposer.begin_term(RecordBody::Elected { election });
-        }
+        let entropy = [config.entropy[1], term.0, cx.now.wall.as_millis()];
+        let id = crc64(entropy.map(u64::to_le_bytes).as_flattened()).max(1);
+        self.proposer.begin_term(RecordBody::Timeline { id, directory, election: Some(election) });
     }
 
     /// Passes the records of this turn to raft. Returns them only for `Mutant::DeliverBeforeReady`.
@@ -254,10 +252,8 @@ impl LeaderDuties {
             for record in leadership.slow_nodes.on_tick(state.ring(), now) {
                 proposer.propose(None, record);
             }
-            if state.enabled() >= Version::PATHS {
-                for record in leadership.far_nodes.on_tick(state.ring(), now) {
-                    proposer.propose(None, record);
-                }
+            for record in leadership.far_nodes.on_tick(state.ring(), now) {
+                proposer.propose(None, record);
             }
             leadership.rereplicator.on_tick(state, proposer, now, log_time);
         } else {

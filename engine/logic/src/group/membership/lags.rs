@@ -7,7 +7,6 @@ use proto::condition::NodeCondition;
 use proto::ids::{CoreId, NodeId};
 use proto::peer::PeerMessage;
 use proto::time::micros;
-use proto::versions::Version;
 
 use super::path_quality::{PathQuality, PathVerdict};
 use super::reachability::Reachability;
@@ -39,17 +38,8 @@ impl LagReporter {
         if core != CoreId(0) {
             return;
         }
-        let mut verdict = self.paths.sample(cx.now.mono, &cx.view.ring, cx.me.node, &reachability.round_trips());
-        if cx.view.enabled < Version::PATHS {
-            // Older nodes do not say when their ports are full, and report nothing to compare these with.
-            verdict = PathVerdict {
-                is_starved: verdict.is_starved,
-                is_flapping: verdict.is_flapping,
-                ..PathVerdict::default()
-            };
-        } else {
-            self.to_probe = self.paths.paths_to_probe(&cx.view.ring, cx.me.node);
-        }
+        let verdict = self.paths.sample(cx.now.mono, &cx.view.ring, cx.me.node, &reachability.round_trips());
+        self.to_probe = self.paths.paths_to_probe(&cx.view.ring, cx.me.node);
         self.delay = verdict.delay;
         if verdict.lag() >= SLOW_LAG {
             self.finding = verdict;

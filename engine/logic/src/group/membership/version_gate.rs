@@ -131,15 +131,7 @@ impl VersionGate {
         if exceeds_provisional_limits(state, request) {
             return Some(Rejection::new(Refusal::Busy, "the cluster is still choosing its default limits; try again"));
         }
-        // A script may add its first route just after a cluster has formed, when rules would still be case-sensitive.
-        if matches!(request, LeaderRequest::ChangeRoute(_))
-            && state.routes().rules().is_empty()
-            && let Some(busy @ Rejection { refusal: Refusal::Busy, .. }) =
-                self.refusal(state, Version::CASELESS_ROUTES.min(self.own.running), now)
-        {
-            return Some(busy);
-        }
-        // These pass to the leader: one of 0.6.0 needs version reports and `MarkUp` requests to enable the base.
+        // These pass to the leader: one of 0.7.0 needs version reports and `MarkUp` requests to enable the base.
         if request.min_version() <= Version::BASE {
             return None;
         }

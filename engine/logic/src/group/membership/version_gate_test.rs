@@ -1,9 +1,9 @@
+use proto::cluster_change::ClusterChange;
 use proto::ids::{ClusterId, Incarnation, LogIndex, NodeId};
 use proto::peer::LeaderRequest;
 use proto::record::{Record, RecordBody};
 use proto::refusal::Refusal;
 use proto::ring::Member;
-use proto::routes::RouteChange;
 use proto::time::{Timestamp, WallTime};
 use proto::versions::{Version, VersionRange, VersionReport};
 
@@ -73,7 +73,7 @@ fn gate_opens_when_every_member_has_the_min_version() {
     check(&[report(3, 8, 8), RecordBody::Enable { version: Version(8), is_new: false }], (8, false, "admitted"));
 }
 
-/// A leader of 0.6.0 enables that version only once it has the reports.
+/// A leader of 0.7.0 enables that version only once it has the reports.
 #[test]
 fn requests_pass_before_the_base_is_enabled() {
     let gate = VersionGate::new(VersionRange { min_version: Version::BASE, running: Version::CURRENT });
@@ -89,24 +89,25 @@ fn requests_pass_before_the_base_is_enabled() {
 }
 
 #[test]
-fn first_route_waits_only_for_a_version_that_is_about_to_be_enabled() {
+fn request_for_this_version_waits_until_it_is_enabled_and_names_a_node_of_the_base() {
     let gate = VersionGate {
         led_since: Some(Timestamp::ZERO),
         ..VersionGate::new(VersionRange { min_version: Version::BASE, running: Version::CURRENT })
     };
-    let request =
-        LeaderRequest::ChangeRoute(RouteChange { route: Default::default(), revision: LogIndex(0), is_removed: false });
-    let waits = |third: u16, enabled: u16| {
-        let enable = RecordBody::Enable { version: Version(enabled), is_new: true };
-        let state = state_after(&[enable, report(1, 13, 14), report(2, 13, 14), report(3, 13, third)]);
-        gate.refusal_of(
-            &state,
-            &request,
-            Now { mono: Timestamp::from_micros(60_000_000), wall: WallTime::from_millis(0) },
-        )
-        .is_some()
+    let request = LeaderRequest::ChangeCluster(ClusterChange::Require(Version::CURRENT));
+    let now = Now { mono: Timestamp::from_micros(60_000_000), wall: WallTime::from_millis(0) };
+    let answer = |third: Version, enabled: Version| {
+        let [base, current] = [Version::BASE.0, Version::CURRENT.0];
+        let enable = RecordBody::Enable { version: enabled, is_new: true };
+        let state =
+            state_after(&[enable, report(1, base, current), report(2, base, current), report(3, base, third.0)]);
+        gate.refusal_of(&state, &request, now)
     };
-    assert_eq!([waits(14, 13), waits(13, 13), waits(14, 14)], [true, false, false]);
+    let refused = answer(Version::BASE, Version::BASE).unwrap();
+    assert_eq!(refused.refusal, Refusal::VersionUnsupported);
+    assert!(refused.text.contains("upgrade n3"), "{}", refused.text);
+    assert_eq!(answer(Version::CURRENT, Version::BASE).unwrap().refusal, Refusal::Busy);
+    assert_eq!(answer(Version::CURRENT, Version::CURRENT), None);
 }
 
 #[test]

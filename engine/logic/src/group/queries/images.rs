@@ -79,7 +79,7 @@ impl Queries {
                     }
                 })
             }
-            ClientRequest::Query { request, query, is_lenient: _ } => {
+            ClientRequest::Query { request, query } => {
                 if let Some((route, target)) = query.missed()
                     && let Err(Rejection { refusal, text }) =
                         state.check_missed(route, target, requester.grant.as_deref())

@@ -264,8 +264,7 @@ fn rows_and_rights_are_looked_at_again_after_a_read() {
 
 #[test]
 fn search_is_refused_if_its_inbox_is_unregistered_during_a_read() {
-    let search =
-        ClientRequest::Query { request: RequestId(1), query: Box::new(proto::query::Query::of("a")), is_lenient: true };
+    let search = ClientRequest::Query { request: RequestId(1), query: Box::new(proto::query::Query::of("a")) };
     let unregister =
         |feed: &PoolFeed| RecordBody::Dropped { inbox: feed.inbox, upto: InboxSeq(u64::MAX), unregister: true };
     assert_eq!(answered_despite(search, unregister), Err(Refusal::UnknownReceiver));

@@ -24,7 +24,7 @@ impl ElectionList {
     }
 
     /// Whether it has neither this term nor a later one.
-    pub fn ends_before(&self, term: Term) -> bool {
+    fn ends_before(&self, term: Term) -> bool {
         self.list.back().is_none_or(|last| last.term < term)
     }
 

@@ -95,8 +95,7 @@ impl ApplyRule {
             | Self::NewestImageStays
             | Self::OversizedImagesSkipHistory
             | Self::MemberAudit => Version(10),
-            Self::OutputContents | Self::HighestDeleted => Version(14),
-            Self::Elections => Version::ELECTIONS,
+            Self::OutputContents | Self::HighestDeleted | Self::Elections => Version(14),
         }
     }
 }

@@ -562,7 +562,7 @@ fn searches_find_what_a_plain_filter_finds_although_the_clock_jumps() {
 }
 
 #[test]
-fn path_without_a_star_is_a_part_only_until_whole_paths_are_enabled() {
+fn path_without_a_star_is_no_part() {
     let mut cluster = TestCluster::new();
     cluster.session("cam");
     for _ in 0..200 {
@@ -575,8 +575,6 @@ fn path_without_a_star_is_a_part_only_until_whole_paths_are_enabled() {
     };
     let all = count(&cluster, "day/*");
     assert!(all > 0);
-    assert_eq!(count(&cluster, "day/"), all);
-    cluster.apply(RecordBody::Enable { version: Version::WHOLE_PATHS, is_new: false });
     assert_eq!(["day/", "png", "day/*", "*png"].map(|path| count(&cluster, path)), [0, 0, all, all]);
 }
 

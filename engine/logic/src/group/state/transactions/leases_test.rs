@@ -52,7 +52,7 @@ impl PoolFixture {
     /// A pool that is ordered by the label `camera`.
     pub fn ordered(rules: Rules) -> PoolFixture {
         let mut feed = PoolFixture::of(true, Rules::default());
-        feed.state.cluster.pretend_enabled(Version::ORDERED_POOLS);
+        feed.state.cluster.pretend_enabled(Version::BASE);
         feed.state.inboxes.set_order(feed.inbox, "camera");
         feed.change(InboxAction::Configure { is_pool: true, rules, seal: String::new(), order_by: "camera".into() });
         feed

@@ -423,13 +423,14 @@ fn check_spelling(enabled: Version, rules: &[&str], own: &str, expected: &str) {
 
 #[test]
 fn rules_take_both_spellings_of_a_truth_value_in_every_version() {
-    check_spelling(Version::BASE, &["defect=True"], "defect=true", "a []");
-    check_spelling(Version::BASE, &["defect=false"], "defect=False", "a []");
-    check_spelling(Version::BASE, &["defect=True", "defect=true"], "defect=true", "b []");
-    check_spelling(Version::BASE, &["defect=True", "defect=True"], "defect=true", "a b []");
-    check_spelling(Version::BASE, &["defect=True", "defect=1"], "defect=TRUE", "rest [0]");
-    check_spelling(Version::BASE, &["Teil=GRÜN"], "teil=grün", "rest [0]");
-    check_spelling(Version::BASE, &["verdict=FAIL", "verdict=fail"], "verdict=fail", "b []");
+    let old = Version(Version::CASELESS_ROUTES.0 - 1);
+    check_spelling(old, &["defect=True"], "defect=true", "a []");
+    check_spelling(old, &["defect=false"], "defect=False", "a []");
+    check_spelling(old, &["defect=True", "defect=true"], "defect=true", "b []");
+    check_spelling(old, &["defect=True", "defect=True"], "defect=true", "a b []");
+    check_spelling(old, &["defect=True", "defect=1"], "defect=TRUE", "rest [0]");
+    check_spelling(old, &["Teil=GRÜN"], "teil=grün", "rest [0]");
+    check_spelling(old, &["verdict=FAIL", "verdict=fail"], "verdict=fail", "b []");
 }
 
 #[test]

@@ -16,7 +16,6 @@ use proto::limits::WAITING_PAGE;
 use proto::query::{Fate, Findings, Query};
 use proto::routes::has_type;
 use proto::text_matching::{case_folded, normalized, path_matches};
-use proto::versions::Version;
 
 use super::fates::{fate_at, first_sender, found_image, is_hidden};
 use super::missed::is_missed;
@@ -212,7 +211,7 @@ impl ImageScan {
             && (query.content_type.is_empty() || has_type(&query.content_type, packed.content_type()))
             && query.details.origin().is_none_or(is_from)
             && seconds(query.modified_since_ms, query.modified_until_ms).is_none_or(was_modified)
-            && (query.path.is_empty() || self.has_path(state.enabled(), packed.shown()))
+            && (query.path.is_empty() || self.has_path(packed.shown()))
     }
 
     /// Checks the condition `Query::missed_by`. True if the query has none.
@@ -222,20 +221,14 @@ impl ImageScan {
         })
     }
 
-    fn has_path(&self, enabled: Version, path: &str) -> bool {
+    fn has_path(&self, path: &str) -> bool {
         let wanted = self.query.path.as_str();
         if self.query.is_exact {
             return normalized(path)
                 .strip_suffix(wanted)
                 .is_some_and(|folders| folders.is_empty() || folders.ends_with('/'));
         }
-        let path = case_folded(path);
-        // Before `WHOLE_PATHS`, other nodes match substrings, and a search may continue at any node.
-        if enabled >= Version::WHOLE_PATHS || wanted.contains('*') {
-            path_matches(wanted, &path)
-        } else {
-            path.contains(wanted)
-        }
+        path_matches(wanted, &case_folded(path))
     }
 }
 
