@@ -20,7 +20,7 @@ concurrency:
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    # A cold run takes up to an hour on two cores.
+    # A cold run takes up to 45 minutes on two cores.
     timeout-minutes: 90
     # As root on Debian, the script installs the packages that it needs, and a skipped check fails its stage.
     container:

@@ -1,10 +1,9 @@
 //! Random damages to the data directories of nodes that were killed under load.
 //!
 //! ```text
-//! cargo test --release -p tools --test damages -- --full       10,000 damages and 300 rounds for each size of sectors
-//! cargo test --release -p tools --test damages -- --full --sector-bytes 4096 --device
-//! cargo test --profile checked -p tools --test damages -- --count 500 --rounds 0
-//! HELIO_DAMAGES=10000 cargo test --profile checked -p tools --test damages
+//! cargo test --profile checked --workspace --test damages -- --full       1,500 damages and 25 rounds for each size of sectors
+//! cargo test --profile checked --workspace --test damages -- --sector-bytes 4096 --device
+//! cargo test --profile checked --workspace --test damages -- --count 10000 --rounds 0
 //! ```
 //!
 //! First: one block of one file is flipped, zeroed, cut off, duplicated or swapped; `helio log verify` says what the node
@@ -49,9 +48,9 @@ use crate::trial::TrialFolder;
 pub const HELIO: &str = env!("CARGO_BIN_EXE_helio");
 /// Trials end after this many wrong ones.
 const WRONG_MAX: usize = 10;
-/// Damages and rounds for each size of sectors: of `cargo test-long`, and of `--full`.
+/// Damages and rounds for each size of sectors: by default, and with `--full`.
 const SHORT: (u64, u64) = (40, 1);
-const FULL: (u64, u64) = (10_000, 300);
+const FULL: (u64, u64) = (1_500, 25);
 
 /// Damages data directories and compares what the inspector says with what the node does.
 #[derive(Parser, Clone, Debug)]

@@ -14,6 +14,11 @@ const FULL_FORMS: [(&str, &[&str]); 3] = [
     ("tests/sim/tests/", &["--test worlds"]),
 ];
 
+const SLICE_SECONDS_MAX: u64 = 25 * 60;
+const ALL_SECONDS_MAX: u64 = 4 * 60 * 60;
+/// The slices that count for neither limit.
+const UNBOUNDED: [&str; 2] = ["release", "endurance"];
+
 /// A script without its comments.
 fn script(path: impl AsRef<Path>) -> String {
     let text = fs::read_to_string(root().join(path)).expect("it can be read");
@@ -101,7 +106,7 @@ fn every_test_program_runs_in_each_of_its_forms() {
     let targets = list(&metadata["packages"]).into_iter().flat_map(|package| list(&package["targets"]));
     let by_name: Vec<Value> = targets.filter(|target| target["kind"][0] == "test" && target["test"] == false).collect();
     assert!(by_name.len() > 5, "only {by_name:?} were found");
-    let callers = [".cargo/config.toml", ".ci/run", "tests/compat/upgrade"].map(script).join("\n");
+    let callers = [".ci/run", "tests/compat/upgrade"].map(script).join("\n");
     for target in by_name {
         let program = format!("--test {}", target["name"].as_str().expect("a name"));
         assert!(has_word(&callers, &program), "no stage runs {program}");
@@ -118,25 +123,46 @@ fn every_test_with_a_full_form_runs_in_it() {
     for file in files.filter(|file| file.text.contains("(\"HELIO_FULL\")")) {
         let known = FULL_FORMS.iter().find(|(path, _)| file.path.starts_with(path));
         let is_run = known.is_some_and(|(_, programs)| programs.iter().all(|name| is_run_with("HELIO_FULL=1", name)));
-        assert!(is_run, "{}: add its program to the stage full-tests, and to FULL_FORMS", file.path);
+        assert!(is_run, "{}: run its program with HELIO_FULL=1 in a slice, and add it to FULL_FORMS", file.path);
     }
 }
 
 #[test]
-fn release_runs_every_stage() {
-    let release = script("tools/release");
-    for command in ["export HELIO_STRICT=1", ".ci/run", ".ci/run long", ".ci/run full", ".ci/run release"] {
-        assert!(release.lines().any(|line| line.ends_with(command)), "tools/release lacks {command}");
-    }
+fn every_stage_runs_for_each_change_or_is_a_slice() {
     let run = script(".ci/run");
-    let groups = [("run_default() {", "}"), ("run_long() {", "}"), ("FULL_STAGES=(", ")")];
-    let mut covered: Vec<&str> = groups.iter().flat_map(|(start, end)| words(between(&run, start, end))).collect();
+    let table = script("tests/slices.tsv");
+    let slices = Vec::from_iter(table.lines().filter_map(|line| line.split('\t').next()));
+    let default = Vec::from_iter(words(between(&run, "run_default() {", "}")));
+    let stages =
+        Vec::from_iter(run.lines().filter(|line| line.starts_with("stage_")).map(|line| between(line, "stage_", "(")));
     // `unit` only repeats tests of another stage.
-    covered.extend(["release", "unit"]);
-    for line in run.lines().filter(|line| line.starts_with("stage_")) {
-        let stage = between(line, "stage_", "(");
-        assert!(covered.contains(&stage), "tools/release does not run the stage {stage}");
+    for stage in stages.iter().filter(|&&stage| stage != "unit") {
+        assert!(
+            default.contains(stage) != slices.contains(stage),
+            "{stage} belongs in run_default or in tests/slices.tsv"
+        );
     }
+    for slice in slices {
+        assert!(stages.contains(&slice), "the slice {slice} has no stage in .ci/run");
+    }
+}
+
+#[test]
+fn slices_fit_their_time() {
+    let table = fs::read_to_string(root().join("tests/slices.tsv")).unwrap();
+    let mut all_seconds = 0;
+    for line in table.lines() {
+        let [name, seconds, commit] = Vec::from_iter(line.split('\t'))[..] else {
+            panic!("{line:?} needs a name, seconds and a commit, with tabs between them");
+        };
+        if (seconds, commit) == ("-", "-") || UNBOUNDED.contains(&name) {
+            continue;
+        }
+        let seconds: u64 = seconds.parse().expect(line);
+        assert!(seconds <= SLICE_SECONDS_MAX, "{name} took {seconds} s: split it, or make it quicker");
+        all_seconds += seconds;
+    }
+    assert!(all_seconds <= ALL_SECONDS_MAX, "the slices took {all_seconds} s: merge suites that test the same");
 }
 
 /// Whether a run is green whose stage `trial` has these commands.
