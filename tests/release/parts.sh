@@ -16,6 +16,11 @@ says() { # says TEXT COMMAND...: it succeeds, and prints this text
     [[ $said == *"$1"* ]] || fail "${*:2}: no '$1' in: $said"
 }
 
+manual() { # manual PAGE TEXT: the one block of that page which has this text
+    awk -v text="$2" 'BEGIN { RS = "```" } NR % 2 == 0 && index($0, text) { sub(/^[^\n]*\n/, ""); printf "%s", $0; found++ }
+        END { exit found != 1 }' "$TOP/$1" || fail "not exactly one block of $1 has: $2"
+}
+
 soon() { within $((2 * TIMEOUT)) "$@" || exit 1; }
 
 has_the_images() { # has_the_images FOLDER: each of the sample images once, and nothing else

@@ -48,6 +48,10 @@ s3:
 service:
   type: ClusterIP
   annotations: {}
+  # Only with S3, whose consumers must delete at the node that they have downloaded from. ClientIP keeps each at one node.
+  # Set None if your cloud makes no load balancer with it, as on AWS. Then turn on the balancer's own stickiness by source
+  # address in `annotations`, with the pods as its targets, or let consumers send If-Match with each delete.
+  sessionAffinity: ClientIP
 
 # `required` puts each node on a machine of its own. Use `preferred` only for a trial: nodes on one machine fail together.
 # To change it after an install on too few machines, uninstall first: an upgrade leaves the pods Pending.

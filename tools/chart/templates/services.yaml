@@ -23,7 +23,7 @@ spec:
   type: {{ .Values.service.type }}
   {{- if .Values.s3.enabled }}
   # An S3 consumer deletes at the node that it has downloaded from.
-  sessionAffinity: ClientIP
+  sessionAffinity: {{ .Values.service.sessionAffinity | default "ClientIP" }}
   {{- end }}
   selector: {{- include "heliograph.nodeSelector" . | nindent 4 }}
   ports:
