@@ -132,7 +132,9 @@ def pools(alone: Machine) -> None:
     follow(alone, "helio drop detect 17 --yes", put={"17": "2"})
     alone.run("helio erase review --state failed --dry-run")
     assert "drops the oldest" in follow_block(alone, "--ttl")
-    alone.run("helio unregister detect review cellar --yes")
+    follow_block(alone, "--order-by origin")
+    alone.run("helio send cat.png --to track; helio work track -- sh -c 'cat >/root/tracked.png'; cmp cat.png tracked.png")
+    alone.run("helio unregister detect review cellar track --yes")
 
 
 def history(alone: Machine) -> None:
@@ -371,7 +373,7 @@ def benchmarks(own: Machine) -> None:
     assert "2 load machines" in own.run(short("helio-bench merge"))
     unused = [block for block in BENCHMARKING.unused if "helio-bench" in block]
     assert not unused, f"benchmarks that were not run: {unused}"
-    assert "many inboxes" in follow(own, "helio cluster self-test", "--yes --seconds 0.2")
+    assert "many inboxes" in own.run(f"{short('helio cluster self-test')} --yes --seconds 0.2")
     follow(own, "helio-bench --help")
     follow(own, "helio-bench disk", "--seconds 1")
     follow(own, "helio-bench failover", "--kills 1 --local")
