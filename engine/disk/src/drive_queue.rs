@@ -12,7 +12,7 @@ use std::sync::Arc;
 use logic::io::events::DriveId;
 use proto::limits::CHUNK_BYTES_MAX;
 
-use crate::block_devices::{QueueSize, queues_of};
+use crate::block_devices::{DeviceQueues, QueueSize};
 use crate::shared_semaphore::{Claim, SharedSemaphore};
 
 /// A quarter of a queue is left to others, but no more requests than this.
@@ -56,7 +56,7 @@ pub(crate) struct QueueRoom {
 impl DriveQueue {
     /// Finds the queues of a node's drives. Blocking.
     pub(crate) fn of_drives<'a>(drives: impl Iterator<Item = (DriveId, &'a Path)>) -> BTreeMap<DriveId, DriveQueue> {
-        DriveQueue::shared(drives.map(|(drive, path)| (drive, queues_of(path))))
+        DriveQueue::shared(drives.map(|(drive, path)| (drive, DeviceQueues::below(path).sizes)))
     }
 
     fn shared(drives: impl Iterator<Item = (DriveId, BTreeMap<PathBuf, QueueSize>)>) -> BTreeMap<DriveId, DriveQueue> {

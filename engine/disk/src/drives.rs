@@ -24,6 +24,7 @@ use logic::io::events::DriveId;
 use proto::ids::{CoreId, NodeId};
 use proto::limits::DRIVES_MAX;
 
+use crate::block_devices::DeviceQueues;
 use crate::dir::{self, DataDir, DataDirView, DirError, ListedDrive, system_error};
 use crate::error::is_device_fault;
 use crate::generations::{self, GENERATION, Outdated};
@@ -285,6 +286,9 @@ impl DataDir {
         }
         kept.sort_by_key(|drive| drive.number);
         self.set_drives(kept, locks)?;
+        for (_, path) in self.view().drives() {
+            DeviceQueues::below(path).log(path);
+        }
         for drive in self.view().listed().iter().filter(|drive| options.accept.contains(&drive.id)) {
             tracing::warn!("--accept-outdated {}: leave it out of the next start", drive.id);
             generations::advance(self.view(), drive.number).map_err(system_error(&drive.path, "write to it"))?;
