@@ -40,7 +40,7 @@ mod setup;
 mod stop;
 mod storage;
 
-pub use transport::{CoreIntake, IntakeShare, shrink_initial_windows};
+pub use transport::{CoreIntake, IntakeShare, listen_for_senders};
 
 pub use clients::handover::Handover;
 pub use config::{ConfigError, FlushChoice, MemberConfig, NodeConfig};

@@ -58,8 +58,8 @@ impl Listeners {
     /// Binds both addresses of `config` exclusively: no other process can bind the same port. Port 0 chooses a free
     /// one. If a port is taken, tries again for a moment, since a process that was just killed may still hold it.
     pub fn bind(config: &NodeConfig) -> Result<Listeners, NodeError> {
-        let client = bind("clients", &config.client)?.with_small_initial_windows();
-        Ok(Listeners { client, peer: bind("peers", &config.peer)?, handover: None })
+        let client = bind("clients", &config.client, BoundPort::bind_for_senders)?;
+        Ok(Listeners { client, peer: bind("peers", &config.peer, BoundPort::bind)?, handover: None })
     }
 
     /// The same ports, without the handover.
@@ -89,14 +89,18 @@ impl fmt::Debug for Listeners {
     }
 }
 
-fn bind(role: &'static str, address: &str) -> Result<BoundPort, NodeError> {
+fn bind(
+    role: &'static str,
+    address: &str,
+    take: fn(SocketAddr) -> Result<BoundPort, ListenError>,
+) -> Result<BoundPort, NodeError> {
     let unresolved =
         |error: String| NodeError::Listen { role, text: format!("{address}: {error}; correct the host name") };
     let found = resolve(address).map_err(|error| unresolved(error.to_string()))?;
     let socket = found.first().copied().ok_or_else(|| unresolved("the name has no address".to_owned()))?;
     let deadline = Instant::now() + BIND_TIMEOUT;
     loop {
-        match BoundPort::bind(socket) {
+        match take(socket) {
             Err(ListenError::PortTaken { .. }) if Instant::now() < deadline => thread::sleep(BIND_PAUSE),
             bound => return bound.map_err(|error| NodeError::Listen { role, text: error.to_string() }),
         }

@@ -45,7 +45,7 @@ use crate::server::can_stop;
 use crate::server::guard::{self, OriginGuard};
 pub use crate::server::https::{CertificateError, Certificates};
 use crate::server::identity;
-pub use crate::server::intake::{UploadShare, limit_uploads};
+pub use crate::server::intake::{UploadLimit, UploadShare, limit_uploads};
 use crate::server::probes::{self, Readiness};
 use crate::server::slow_mark;
 pub use crate::server::traffic::take_traffic;

@@ -82,6 +82,9 @@ impl HttpServer {
                     continue;
                 }
             };
+            if !is_relayed {
+                intake::on_accepted(&stream);
+            }
             let allows_plain = server.allows_plain(&stream, is_relayed);
             let connection = Arc::new(HttpConnection::new(stream, server.idle_timeout));
             let slot = connections.admit(&connection).await;

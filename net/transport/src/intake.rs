@@ -14,7 +14,8 @@
 
 mod rate_control;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
+use std::os::fd::BorrowedFd;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -25,6 +26,7 @@ use proto::ids::CoreId;
 
 use self::rate_control::{IntakeSample, RateControl};
 use crate::fair_queue::FairQueue;
+use crate::initial_windows;
 use crate::limits::{
     INTAKE_BURST, INTAKE_COUNT_INTERVAL, INTAKE_REQUEST_BYTES_MAX, INTAKE_SAMPLE_INTERVAL, INTAKE_SENDER_BYTES,
     INTAKE_SENDERS_MIN, TLS_RECORD_BYTES,
@@ -48,6 +50,8 @@ struct NodeState {
     /// Whether the limit has kept a request waiting since `sampled_at`.
     is_binding: bool,
     cores: HashMap<CoreId, CoreSlot>,
+    /// When the last `INTAKE_SENDERS_MIN` connections were accepted.
+    arrivals: VecDeque<Instant>,
 }
 
 #[derive(Default)]
@@ -73,17 +77,46 @@ impl Default for NodeIntake {
             from_nodes: 0,
             is_binding: false,
             cores: HashMap::new(),
+            arrivals: VecDeque::new(),
         })))
     }
 }
 
 impl NodeIntake {
+    /// Gives a new connection the usual receive window, unless uploads are limited, or so many clients connect at once
+    /// that they could overflow the port before a limit begins.
+    pub fn on_accepted(&self, connection: BorrowedFd<'_>, now: Instant) {
+        let is_crowded = self.lock().count_arrival(now);
+        if !is_crowded && let Err(error) = initial_windows::widen(connection) {
+            tracing::debug!(%error, "a connection keeps its small receive window");
+        }
+    }
+
+    /// Takes a sample of a second in which so many senders met this queueing delay.
+    #[cfg(test)]
+    pub(crate) fn sample_for_test(&self, senders: usize, delay: Duration) {
+        let mut node = self.lock();
+        node.cores.entry(CoreId(0)).or_default().senders = senders;
+        let now = node.sampled_at + Duration::from_secs(1);
+        node.sample(now, || Some(delay));
+    }
+
     fn lock(&self) -> MutexGuard<'_, NodeState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl NodeState {
+    /// Returns whether the new connection is one of a crowd.
+    fn count_arrival(&mut self, now: Instant) -> bool {
+        if self.arrivals.len() == INTAKE_SENDERS_MIN {
+            self.arrivals.pop_front();
+        }
+        self.arrivals.push_back(now);
+        let is_burst = self.arrivals.len() == INTAKE_SENDERS_MIN && now < self.arrivals[0] + INTAKE_COUNT_INTERVAL;
+        is_burst || self.control.rate().is_some()
+    }
+
     fn sample(&mut self, now: Instant, measure_delay: impl FnOnce() -> Option<Duration>) {
         let senders = self.cores.values().map(|core| core.senders).sum::<usize>().max(self.queue.len());
         let was_limited = self.control.rate().is_some();

@@ -124,7 +124,7 @@ pub const INTAKE_BACKOFF_FIRST: Duration = Duration::from_secs(5);
 pub const INTAKE_BACKOFF_MAX: Duration = Duration::from_secs(640);
 /// A sender that waits for its turn gets a keepalive this often: before it would ping, and seldom enough for hundreds.
 pub const INTAKE_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// The receive buffer with which a client's connection begins. Its window is about TCP's initial one, of ten packets.
+/// The receive buffer with which a client's connection begins, and stays in a crowd. Its window is about TCP's initial one, of ten packets.
 pub const INITIAL_RECEIVE_BUFFER_BYTES: usize = 24 << 10;
 /// The most that the kernel takes in for a slow connection that is not read: Linux's default buffer.
 pub const SOCKET_BUFFER_BYTES: u64 = 128 << 10;

@@ -15,7 +15,7 @@ use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -32,14 +32,12 @@ use socket2::{Domain, Protocol, Socket, Type};
 use crate::connection::TcpConnection;
 use crate::connection_limit::{ConnectionLimit, ConnectionPermit};
 use crate::handshake::{self, TlsKeys};
-use crate::limits::{
-    ACCEPT_BACKLOG, ACCEPT_PAUSE, HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT_UNDER_LOAD, INITIAL_RECEIVE_BUFFER_BYTES,
-    WARN_INTERVAL,
-};
+use crate::initial_windows;
+use crate::intake::NodeIntake;
+use crate::limits::{ACCEPT_BACKLOG, ACCEPT_PAUSE, HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT_UNDER_LOAD, WARN_INTERVAL};
 use crate::reader::ReadError;
 use crate::socket_pairs::PairAcceptor;
 use crate::tasks::{TaskSet, with_timeout, yield_to_io};
-use crate::tcp_state::set_initial_receive_buffer;
 use crate::timers::sleep;
 
 /// Counts the connections that this process accepted. It orders connections: a later one has a larger number.
@@ -85,21 +83,24 @@ pub struct BoundPort {
 impl BoundPort {
     /// Takes `address` for this process alone. Port 0 takes any free port.
     pub fn bind(address: SocketAddr) -> Result<BoundPort, ListenError> {
+        BoundPort::from_listener(listen(address), address)
+    }
+
+    /// As `bind`, with `listen_for_senders`. Its `Listener` needs `with_intake`.
+    pub fn bind_for_senders(address: SocketAddr) -> Result<BoundPort, ListenError> {
+        BoundPort::from_listener(listen_for_senders(address), address)
+    }
+
+    fn from_listener(listener: io::Result<TcpListener>, address: SocketAddr) -> Result<BoundPort, ListenError> {
         let failed = |error: io::Error| match error.kind() {
             io::ErrorKind::AddrInUse => ListenError::PortTaken { address },
             io::ErrorKind::AddrNotAvailable => ListenError::NotOurs { address },
             io::ErrorKind::PermissionDenied => ListenError::NotPermitted { address },
             _ => ListenError::Io { address, error },
         };
-        let listener = listen(address).map_err(failed)?;
+        let listener = listener.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         Ok(BoundPort { listener, address })
-    }
-
-    /// See `shrink_initial_windows`.
-    pub fn with_small_initial_windows(self) -> BoundPort {
-        shrink_initial_windows(&self.listener);
-        self
     }
 
     /// Duplicates the socket. The port stays taken until both are dropped.
@@ -127,6 +128,7 @@ impl BoundPort {
             address,
             slots,
             keys,
+            intake: None,
             pending_handshakes: Rc::default(),
             counts: Rc::default(),
             tasks: TaskSet::new(),
@@ -135,18 +137,25 @@ impl BoundPort {
     }
 }
 
-/// Lets connections from other machines begin with a small receive window. No limit on reading stops what a window
-/// permits, and with the usual size, a hundred new senders would overflow a slow port for many seconds.
-pub fn shrink_initial_windows(listener: &TcpListener) {
-    if listener.local_addr().is_ok_and(|address| !address.ip().is_loopback())
-        && let Err(error) = set_initial_receive_buffer(listener, INITIAL_RECEIVE_BUFFER_BYTES)
-    {
-        tracing::debug!(%error, "connections begin with the usual receive window");
+/// A non-blocking listener whose connections begin with a small receive window, unless only this machine can reach it.
+/// Give each of them to `NodeIntake::on_accepted`.
+pub fn listen_for_senders(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = new_socket(address)?;
+    if !address.ip().is_loopback() {
+        initial_windows::shrink(&socket)?;
     }
+    listen_with(socket, address)
 }
 
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    listen_with(new_socket(address)?, address)
+}
+
+fn new_socket(address: SocketAddr) -> io::Result<Socket> {
+    Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))
+}
+
+fn listen_with(socket: Socket, address: SocketAddr) -> io::Result<TcpListener> {
     // This only allows a restart while the kernel still closes connections of the former process.
     socket.set_reuse_address(true)?;
     socket.bind(&address.into())?;
@@ -161,6 +170,7 @@ pub struct Listener {
     address: SocketAddr,
     slots: Arc<ConnectionLimit>,
     keys: Option<TlsKeys>,
+    intake: Option<NodeIntake>,
     pending_handshakes: Rc<Cell<usize>>, // connections whose first frame is not complete
     counts: Rc<RefCell<NodeCounters>>,   // only of refusals
     tasks: TaskSet,
@@ -168,6 +178,12 @@ pub struct Listener {
 }
 
 impl Listener {
+    /// Lets `intake` choose the window of each connection from the network.
+    pub fn with_intake(mut self, intake: NodeIntake) -> Listener {
+        self.intake = Some(intake);
+        self
+    }
+
     /// The address, with the actual port.
     pub fn address(&self) -> SocketAddr {
         self.address
@@ -235,6 +251,9 @@ impl Listener {
                 });
                 continue;
             };
+            if !is_pair && let Some(intake) = &self.intake {
+                intake.on_accepted(stream.as_fd(), Instant::now());
+            }
             let handle = Rc::clone(&handle);
             let keys = self.keys.clone();
             let handshake = PendingHandshake::begin(&self.pending_handshakes);

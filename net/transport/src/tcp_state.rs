@@ -1,13 +1,13 @@
-//! What the kernel knows of a TCP connection: whether the other end acknowledges what is sent.
+//! What the kernel knows of a TCP connection: whether the other end acknowledges what is sent. Also the socket options
+//! that socket2 lacks.
 
 #![allow(unsafe_code)]
 
 use std::io;
-use std::net::TcpListener;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::time::Duration;
 
-use socket2::SockRef;
+use socket2::{SockRef, Socket};
 
 /// Fewer packets may only wait for a delayed acknowledgement.
 const QUEUED_PACKETS_MIN: u32 = 4;
@@ -43,16 +43,7 @@ pub(crate) enum TcpBacklog {
 
 impl TcpState {
     pub(crate) fn from_socket(socket: &impl AsRawFd) -> io::Result<TcpState> {
-        // SAFETY: the struct has only integers, for which zero is valid.
-        let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
-        let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
-        let into = (&raw mut info).cast();
-        // SAFETY: the kernel writes at most `length` bytes, the size of `info`.
-        if unsafe { libc::getsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_INFO, into, &raw mut length) }
-            != 0
-        {
-            return Err(io::Error::last_os_error());
-        }
+        let info = tcp_info(socket)?;
         let has_unsent = info.tcpi_notsent_bytes > 0;
         let backlog = if info.tcpi_unacked > 0 || has_unsent && info.tcpi_snd_wnd >= info.tcpi_snd_mss {
             TcpBacklog::Network { has_timed_out: info.tcpi_retransmits > 0 || info.tcpi_probes > 0 }
@@ -76,22 +67,34 @@ impl TcpState {
     }
 }
 
-/// Sets the receive buffer with which connections begin. The kernel still grows it as they are read. Before Linux 5.14
-/// it could not, so this fails there, and changes nothing.
-pub(crate) fn set_initial_receive_buffer(listener: &TcpListener, bytes: usize) -> io::Result<()> {
-    let unlock = || {
-        let locks: libc::c_int = 0;
-        let length = size_of_val(&locks) as libc::socklen_t;
-        let from = (&raw const locks).cast();
-        // SAFETY: the kernel reads `length` bytes, the size of `locks`.
-        let result =
-            unsafe { libc::setsockopt(listener.as_raw_fd(), libc::SOL_SOCKET, libc::SO_BUF_LOCK, from, length) };
-        if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
-    };
-    unlock()?;
-    // The kernel doubles the value, and takes it as a wish never to change it.
-    SockRef::from(listener).set_recv_buffer_size(bytes / 2)?;
-    unlock()
+pub(crate) fn tcp_info(socket: &impl AsRawFd) -> io::Result<libc::tcp_info> {
+    // SAFETY: the struct has only integers, for which zero is valid.
+    let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
+    let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
+    let into = (&raw mut info).cast();
+    // SAFETY: the kernel writes at most `length` bytes, the size of `info`.
+    if unsafe { libc::getsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_INFO, into, &raw mut length) } != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(info)
+}
+
+/// Lets the kernel grow the socket's buffers, even if their size was set. Fails before Linux 5.14.
+pub(crate) fn unlock_buffers(socket: &Socket) -> io::Result<()> {
+    set_option(socket, libc::SOL_SOCKET, libc::SO_BUF_LOCK, 0)
+}
+
+/// Sets the largest window that the socket offers, until the kernel grows its buffer. 0 means no bound, and is refused
+/// once the socket listens or is connected.
+pub(crate) fn set_window_clamp(socket: &Socket, bytes: usize) -> io::Result<()> {
+    set_option(socket, libc::IPPROTO_TCP, libc::TCP_WINDOW_CLAMP, bytes.try_into().unwrap_or(libc::c_int::MAX))
+}
+
+fn set_option(socket: &Socket, level: libc::c_int, name: libc::c_int, value: libc::c_int) -> io::Result<()> {
+    let length = size_of_val(&value) as libc::socklen_t;
+    // SAFETY: the kernel reads `length` bytes, the size of `value`.
+    let result = unsafe { libc::setsockopt(socket.as_raw_fd(), level, name, (&raw const value).cast(), length) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Has the kernel drop what is unsent when the socket is closed. glommio's stream gives only the number of its
@@ -100,29 +103,4 @@ pub(crate) fn reset_on_close(socket: &impl AsRawFd) -> io::Result<()> {
     // SAFETY: `socket` owns the descriptor, and is borrowed until this returns.
     let descriptor = unsafe { BorrowedFd::borrow_raw(socket.as_raw_fd()) };
     SockRef::from(&descriptor).set_linger(Some(Duration::ZERO))
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use std::io::Read;
-    use std::net::TcpStream;
-
-    use super::*;
-
-    #[test]
-    fn small_initial_buffer_grows_as_the_connection_is_read() {
-        const BYTES: usize = 24 << 10;
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let usual = SockRef::from(&listener).recv_buffer_size().unwrap();
-        let initial = if set_initial_receive_buffer(&listener, BYTES).is_ok() { BYTES } else { usual };
-        let mut sender = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let (mut accepted, _) = listener.accept().unwrap();
-        assert_eq!(SockRef::from(&accepted).recv_buffer_size().unwrap(), initial);
-        let sending = std::thread::spawn(move || io::copy(&mut io::repeat(0).take(64 << 20), &mut sender).unwrap());
-        let mut buffer = vec![0; 1 << 20];
-        while accepted.read(&mut buffer).unwrap() > 0 {}
-        sending.join().unwrap();
-        assert!(SockRef::from(&accepted).recv_buffer_size().unwrap() > BYTES);
-    }
 }

@@ -50,9 +50,6 @@ pub fn for_node(config: &NodeConfig) -> Result<Option<RunningGateway>, Failure> 
     if listener.is_none() && settings.s3.is_none() {
         return Ok(None);
     }
-    for listener in listener.iter().chain(settings.s3.as_ref().map(|endpoint| &endpoint.listener)) {
-        node::shrink_initial_windows(listener);
-    }
     let own = options.clone();
     let mut gateway = gateway(options, config.data.clone(), config.http_names.clone());
     gateway.node = Some(config.node_id());

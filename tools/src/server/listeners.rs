@@ -1,5 +1,6 @@
 //! Opens a gateway's ports, and loads its certificates. It refuses what would expose images to other machines.
 
+use std::io;
 use std::net::{IpAddr, TcpListener, ToSocketAddrs};
 use std::path::Path;
 use std::time::Duration;
@@ -117,7 +118,7 @@ impl<'a> ListenOptions<'a> {
                  with --https-cert, or add --insecure"
             )));
         }
-        TcpListener::bind(address).map_err(failed)
+        if self.has_node { listen_beside_node(address) } else { TcpListener::bind(address) }.map_err(failed)
     }
 
     fn certificates(&self, from_key: Certificates) -> Result<Certificates, Failure> {
@@ -144,4 +145,13 @@ fn decoder() -> ThumbnailDecoder {
         // What the allocator reserves in advance would escape the limit.
         environment: vec![("MIMALLOC_ARENA_RESERVE".to_owned(), "0".to_owned())],
     }
+}
+
+/// Listens at the first of the name's addresses that allows it, with the windows that the node's limit needs.
+fn listen_beside_node(address: &str) -> io::Result<TcpListener> {
+    let mut listener = Err(io::Error::other("the name has no address"));
+    for socket in address.to_socket_addrs()? {
+        listener = listener.or_else(|_| node::listen_for_senders(socket));
+    }
+    listener
 }

@@ -420,7 +420,8 @@ struct Listening {
 
 fn listen(core: &Rc<Core>, listeners: CoreListeners) -> Result<Listening, NodeError> {
     let refused = |role| move |error: transport::ListenError| NodeError::Listen { role, text: error.to_string() };
-    let client = Rc::new(listeners.client.adopt(listeners.clients_max, core.keys.clone()).map_err(refused("clients"))?);
+    let client = listeners.client.adopt(listeners.clients_max, core.keys.clone()).map_err(refused("clients"))?;
+    let client = Rc::new(client.with_intake(core.intake.node().clone()));
     let peer = Rc::new(listeners.peer.adopt(listeners.peers_max, core.keys.clone()).map_err(refused("peers"))?);
     tracing::info!(node = core.me.node.0, clients = %client.address(), peers = %peer.address(), "listening");
     if let Some(handover) = &listeners.handover {
