@@ -31,7 +31,7 @@ END
 }
 
 power_on() { # power_on QEMU LOG KERNEL-ARGUMENTS QEMU-ARGUMENT...
-    "$1" -display none -monitor none -no-reboot -serial "file:$2" -kernel "$kernel"/boot/vmlinuz-* -initrd initramfs \
+    "$1" -display none -monitor none -no-reboot -serial "file:$2" -kernel "$(find "$kernel" -name 'vmlinuz*')" -initrd initramfs \
         -append "quiet panic=-1 $3" "${@:4}" &
     machine=$!
 }

@@ -19,7 +19,7 @@ serve_commands() {
 make_server() { # make_server KERNEL
     local units=system/etc/systemd/system
     begin_initramfs "$1" virtio_pci virtio_blk virtio_console virtio_rng virtio_scsi sd_mod nvme dm_mod \
-        crc32c_generic ext4 xfs 9pnet_virtio 9p autofs4 binfmt_misc
+        crc32c ext4 xfs 9pnet_virtio 9p autofs4 binfmt_misc tcp_diag
     end_initramfs <<'END'
 mkdir /system
 mount -t ext4 /dev/vda /system
@@ -55,8 +55,8 @@ make_disk() { # make_disk LABEL ext4|xfs
 
 # The other disks can be attached later. The server's clock counts instructions while it computes, so a busy host does
 # not make it miss a deadline.
-boot() { # boot KERNEL-ARGUMENTS [LABEL|nvme:LABEL]...
-    local disk devices=()
+boot() { # boot KERNEL-ARGUMENTS [LABEL|nvme:LABEL|multipath:LABEL]...
+    local disk path devices=()
     for disk in *.disk; do
         devices+=(-blockdev "driver=file,node-name=${disk%.disk},filename=$disk,cache.no-flush=on")
     done
@@ -64,6 +64,12 @@ boot() { # boot KERNEL-ARGUMENTS [LABEL|nvme:LABEL]...
     for disk in "${@:2}"; do
         case $disk in
             nvme:*) devices+=(-device "nvme,drive=${disk#*:},serial=${disk#*:}") ;;
+            multipath:*)
+                disk=${disk#*:}
+                devices+=(-device "nvme-subsys,id=subsystem-$disk,nqn=$disk")
+                for path in 1 2; do devices+=(-device "nvme,id=path-$path-$disk,subsys=subsystem-$disk,serial=$disk"); done
+                devices+=(-device "nvme-ns,drive=$disk,bus=path-1-$disk,shared=on")
+                ;;
             *) devices+=(-device "scsi-hd,drive=$disk,id=disk-$disk") ;;
         esac
     done
