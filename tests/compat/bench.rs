@@ -11,32 +11,32 @@ fn check(steps: &str) {
 
 #[test]
 fn every_flag_is_understood() {
-    check(include_str!("5adb3b5a/bench/flags.steps"));
+    check(include_str!("910be940/bench/flags.steps"));
 }
 
 #[test]
 fn machine_is_measured() {
-    check(include_str!("5adb3b5a/bench/machine.steps"));
+    check(include_str!("910be940/bench/machine.steps"));
 }
 
 #[test]
 fn commits_are_measured() {
-    check(include_str!("5adb3b5a/bench/commits.steps"));
+    check(include_str!("910be940/bench/commits.steps"));
 }
 
 #[test]
 fn images_are_measured() {
-    check(include_str!("5adb3b5a/bench/images.steps"));
+    check(include_str!("910be940/bench/images.steps"));
 }
 
 #[test]
 fn clients_are_measured() {
-    check(include_str!("5adb3b5a/bench/clients.steps"));
+    check(include_str!("910be940/bench/clients.steps"));
 }
 
 #[test]
 fn scaling_is_measured() {
-    check(include_str!("5adb3b5a/bench/scaling.steps"));
+    check(include_str!("910be940/bench/scaling.steps"));
 }
 
 #[test]

@@ -1,16 +1,13 @@
-//! Programs for release 0.6.0 keep working, and what any release stored opens. README.md explains the files.
+//! Programs for release 0.7.0 keep working, and what any release stored opens. README.md explains the files.
 
 #![allow(clippy::unwrap_used)]
-
-// The upgrade step of 0.7.0, which a program takes in its manifest: `client = { package = "heliograph", .. }`.
-extern crate heliograph as client;
 
 mod script;
 
 // Frozen code follows neither later lints nor later formatting.
 #[allow(warnings, unused, unused_qualifications, clippy::all)]
 #[rustfmt::skip]
-#[path = "5adb3b5a/programs.rs"]
+#[path = "910be940/programs.rs"]
 mod programs;
 
 use std::fs;
@@ -51,55 +48,58 @@ macro_rules! steps {
 /// Commands, flags, exit codes and JSON fields.
 mod commands {
     steps! {
-        every_flag_is_understood: "5adb3b5a/commands/flags";
-        images_are_sent_and_received: "5adb3b5a/commands/basics";
-        some_need_no_cluster: "5adb3b5a/commands/offline";
-        files_of_a_node_are_read: "5adb3b5a/commands/inspecting";
-        drives_are_verified_and_taken_back: "5adb3b5a/commands/drives";
-        nodes_keys_and_links_are_managed: "5adb3b5a/commands/cluster";
-        status_has_its_fields: "5adb3b5a/commands/status";
-        details_and_rules_are_kept: "5adb3b5a/commands/details";
-        labels_have_their_texts: "5adb3b5a/commands/labels";
-        pools_are_worked_on: "5adb3b5a/commands/pools";
-        images_are_routed_found_and_replayed: "5adb3b5a/commands/pipeline";
-        erasures_are_made_and_audited: "5adb3b5a/commands/erasing";
-        streams_are_split_into_frames: "5adb3b5a/commands/frames";
-        keys_have_their_rights: "5adb3b5a/commands/keys";
-        definitions_are_exported_and_applied: "5adb3b5a/commands/definitions";
-        archive_is_written_and_searched: "5adb3b5a/commands/archive";
-        archive_tells_stages_apart_and_is_refilled: "5adb3b5a/commands/stages";
+        every_flag_is_understood: "910be940/commands/flags";
+        images_are_sent_and_received: "910be940/commands/basics";
+        some_need_no_cluster: "910be940/commands/offline";
+        files_of_a_node_are_read: "910be940/commands/inspecting";
+        drives_are_verified_and_taken_back: "910be940/commands/drives";
+        nodes_keys_and_links_are_managed: "910be940/commands/cluster";
+        status_has_its_fields: "910be940/commands/status";
+        details_and_rules_are_kept: "910be940/commands/details";
+        labels_have_their_texts: "910be940/commands/labels";
+        pools_are_worked_on: "910be940/commands/pools";
+        order_standbys_and_elections_are_shown: "910be940/commands/order";
+        images_are_routed_found_and_replayed: "910be940/commands/pipeline";
+        erasures_are_made_and_audited: "910be940/commands/erasing";
+        streams_are_split_into_frames: "910be940/commands/frames";
+        keys_have_their_rights: "910be940/commands/keys";
+        definitions_are_exported_and_applied: "910be940/commands/definitions";
+        archive_is_written_and_searched: "910be940/commands/archive";
+        archive_tells_stages_apart_and_is_refilled: "910be940/commands/stages";
     }
 
     #[test]
     fn folders_are_watched() {
         let mut site = crate::site().with_local_folders(&["emptied", "moved", "sent"]);
-        site.run(&crate::read_steps("5adb3b5a/commands/watching"));
+        site.run(&crate::read_steps("910be940/commands/watching"));
     }
 }
 
 /// The keys of `node.toml`.
 mod config {
     steps! {
-        keys_for_nodes_are_understood: "5adb3b5a/config/nodes";
-        keys_for_gateways_are_understood: "5adb3b5a/config/gateways";
-        keys_for_machines_are_understood: "5adb3b5a/config/machines";
+        keys_for_nodes_are_understood: "910be940/config/nodes";
+        keys_for_gateways_are_understood: "910be940/config/gateways";
+        keys_for_machines_are_understood: "910be940/config/machines";
     }
 }
 
 /// The routes of HTTP and S3.
 mod http {
     steps! {
-        images_are_sent_and_received: "5adb3b5a/http/basics";
-        tokens_have_their_rights: "5adb3b5a/http/keys";
-        details_and_rules_are_kept: "5adb3b5a/http/details";
-        images_are_leased: "5adb3b5a/http/pools";
-        batches_are_leased: "5adb3b5a/http/batches";
-        history_is_searched_and_replayed: "5adb3b5a/http/history";
-        erasures_are_made_and_audited: "5adb3b5a/http/erasing";
-        reviews_are_undone: "5adb3b5a/http/reviews";
-        probes_and_metrics_answer: "5adb3b5a/http/monitoring";
-        s3_stores_lists_and_deletes: "5adb3b5a/s3/objects";
-        s3_takes_forms_copies_and_routes: "5adb3b5a/s3/extras";
+        images_are_sent_and_received: "910be940/http/basics";
+        tokens_have_their_rights: "910be940/http/keys";
+        details_and_rules_are_kept: "910be940/http/details";
+        images_are_leased: "910be940/http/pools";
+        batches_are_leased: "910be940/http/batches";
+        pools_keep_order_and_receivers_stand_by: "910be940/http/order";
+        modules_find_their_routes: "910be940/http/described";
+        history_is_searched_and_replayed: "910be940/http/history";
+        erasures_are_made_and_audited: "910be940/http/erasing";
+        reviews_are_undone: "910be940/http/reviews";
+        probes_and_metrics_answer: "910be940/http/monitoring";
+        s3_stores_lists_and_deletes: "910be940/s3/objects";
+        s3_takes_forms_copies_and_routes: "910be940/s3/extras";
     }
 }
 
@@ -119,6 +119,16 @@ mod rust {
     #[test]
     fn program_works_on_pools() {
         programs::work(site()).unwrap();
+    }
+
+    #[test]
+    fn program_works_in_order() {
+        programs::work_in_order(site()).unwrap();
+    }
+
+    #[test]
+    fn program_stands_by() {
+        programs::stand_by(site()).unwrap();
     }
 
     #[test]
@@ -163,6 +173,8 @@ mod stored {
         jobs_of_0_5_0_are_finished: "faaa16c1/unpack", "faaa16c1/jobs";
         jobs_of_0_6_0_are_finished: "5adb3b5a/unpack", "5adb3b5a/jobs";
         definitions_of_0_6_0_rebuild_a_cluster: "5adb3b5a/unpack", "5adb3b5a/rebuild";
+        jobs_of_0_7_0_are_finished: "910be940/unpack", "910be940/start", "910be940/jobs";
+        definitions_of_0_7_0_rebuild_a_cluster: "910be940/unpack", "910be940/rebuild";
     }
 
     /// The steps compare the cluster with its export. With more memory than the machine that wrote it had, the nodes
@@ -172,6 +184,17 @@ mod stored {
         let mut site = crate::site_after(&["5adb3b5a/unpack"]);
         site.run("= NODE ${NODE} --machine-memory-bytes 8G");
         site.run(&crate::read_steps("5adb3b5a/stored"));
+    }
+
+    #[test]
+    fn cluster_and_archive_of_0_7_0_continue_and_each_key_keeps_its_order() {
+        let mut site = crate::site_after(&["910be940/unpack", "910be940/inspect", "910be940/start", "910be940/stored"]);
+        for order in ["origin", "line"] {
+            for batch in ["early", "late"] {
+                site.run(&format!("= POOL by-{order}-{batch}\n= BY {order}"));
+                site.run(&crate::read_steps("910be940/ordered"));
+            }
+        }
     }
 }
 
@@ -199,7 +222,7 @@ fn stored_sealed_image_opens_with_the_stored_key() {
     site.run("$ sh check opened sealed-1.png");
 }
 
-/// A cluster from before 0.6.0 stops all nodes, and starts them with today's program. One of them may come later.
+/// A cluster from before 0.7.0 stops all nodes, and starts them with today's program. One of them may come later.
 #[test]
 fn stored_cluster_of_0_1_0_delivers_every_image_while_a_member_is_missing() {
     site_after(&["238621f/unpack", "member_missing"]);
@@ -247,7 +270,8 @@ fn checksums(folder: &Path) -> Vec<String> {
 
 #[test]
 fn frozen_files_are_unchanged() {
-    let folders = ["238621f", "981ba18", "93aacb89", "fb2e7839", "e34648de", "faaa16c1", "5adb3b5a", "archive1"];
+    let folders =
+        ["238621f", "981ba18", "93aacb89", "fb2e7839", "e34648de", "faaa16c1", "5adb3b5a", "910be940", "archive1"];
     let found = folders.map(|folder| checksums(&Path::new(COMPAT).join(folder))).concat();
     let listed: Vec<String> = include_str!("SHA256SUMS").lines().map(str::to_owned).collect();
     let odd = found.iter().chain(&listed).filter(|line| !found.contains(line) || !listed.contains(line));

@@ -115,9 +115,7 @@ fn paths_in<'a>(text: &'a str, ending: &'a str) -> impl Iterator<Item = &'a str>
 /// Code names a document from the root, from its own folder, or where the package puts it. A name alone may be anywhere.
 fn missing_documents(tree: &Tree) -> Vec<String> {
     let mut findings = Vec::new();
-    // The frozen programs of 0.6.0 name the pages of that release.
-    let is_exempt = |path: &str| path.starts_with("tests/tidy/") || path == "tests/compat/5adb3b5a/programs.rs";
-    for (path, text) in tree.iter().filter(|(path, _)| !path.ends_with(".md") && !is_exempt(path)) {
+    for (path, text) in tree.iter().filter(|(path, _)| !path.ends_with(".md") && !path.starts_with("tests/tidy/")) {
         let exists = |name: &&str| {
             leads_somewhere(tree, "", name.trim_start_matches(INSTALLED))
                 || leads_somewhere(tree, path, name)

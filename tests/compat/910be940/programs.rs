@@ -1,4 +1,4 @@
-//! The Rust calls that the user pages of 0.6.0 show: rust.md, history.md, keys.md, pools.md and the watcher's example.
+//! The Rust calls that the user pages of 0.7.0 show.
 //! Where a page names a call but not its arguments, they are made in the plainest way.
 
 use std::fs;
@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use client::health::Health;
-use client::{
+use heliograph::health::Health;
+use heliograph::{
     AsyncClient, AsyncInbox, AsyncSender, AsyncWorker, Batching, Client, ClientError, Description, Details, DirectoryInbox,
     Fault, Forward, Image, Inbox, KeySource, Naming, Options, Outcome, Output, PendingImage, PoolDirectory, Query, Retention,
-    Routing, Rules, SendError, Sender, SharedConnection, Worker,
+    Routing, Rules, SendError, Sender, SessionFailure, SharedConnection, Worker,
 };
 use proto::grants::Grant;
 use watch::{AfterSending, Event, JournalPlace, Settings};
@@ -195,6 +195,42 @@ pub fn work(mut site: Site) -> Checked {
     pool_with(&options, "folder", &["file"])?;
     let mut folder = PoolDirectory::open(options, "folder", &site.path("pooled"), Naming::Paths)?;
     assert_eq!(fs::read(folder.receive(LONG)?.unwrap().path)?, b"file");
+    Ok(())
+}
+
+pub fn work_in_order(mut site: Site) -> Checked {
+    let options = start(&mut site);
+    site.run("$ helio register review");
+    Client::new(options.clone())?.configure_ordered("track", "serial", Rules::default(), "")?;
+    let sender = Sender::connect(options.clone(), "camera")?;
+    for frame in ["a1", "b1", "a2", "b2"] {
+        sender.send(labelled(frame, &frame[..1]).to(["track"]))?;
+    }
+    let stop = Arc::new(AtomicBool::new(false));
+    let worker = Worker::open(options.clone(), "track")?.with_stop(stop.clone());
+    let mut worker = worker.with_results_to("track", &["review".to_owned()])?;
+    work_until(&mut site, &until_review_has(4), &stop, || {
+        worker.run(|job, bytes| Ok(Some(format!("{} {} {}", job.order_key().unwrap(), bytes[1] as char, job.begins_key).into())))
+    })?;
+    let mut results = receive(&options, "review", 4)?;
+    results.sort_by_key(|result| result.as_bytes()[0]);
+    assert_eq!(results, ["a 1 true", "a 2 false", "b 1 true", "b 2 false"]);
+    Ok(())
+}
+
+pub fn stand_by(mut site: Site) -> Checked {
+    let options = start(&mut site);
+    site.run("$ helio register gallery; helio send photo.jpg --to gallery");
+    let mut client = Client::new(options.clone())?;
+    assert!(client.stand_by("gallery", "one", LONG)?);
+    let mut inbox = Inbox::open(options.clone(), "gallery")?;
+    assert_eq!(inbox.receive(LONG)?.unwrap().bytes, b"photo");
+
+    let mut newer = Inbox::open(options, "gallery")?;
+    assert_eq!(newer.receive(LONG)?.unwrap().bytes, b"photo");
+    let error = inbox.receive(LONG).err();
+    assert!(matches!(error, Some(ClientError::Session(SessionFailure::Superseded { .. }))), "{error:?}");
+    assert!(!client.stand_by("gallery", "one", Duration::ZERO)?);
     Ok(())
 }
 

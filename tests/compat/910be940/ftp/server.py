@@ -1,4 +1,4 @@
-"""The FTP server with every setting of its file, its replies, and the check for truncated pictures."""
+"""The FTP server with every setting of its file, its replies, probe and metrics, and the check for truncated pictures."""
 
 import base64
 import ftplib
@@ -15,6 +15,9 @@ from heliograph import Heliograph
 
 PNG = base64.b64decode("iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAAAAAA6fptVAAAACklEQVR42mNoAAAAggCB2kUIOwAAAABJRU5ErkJggg==")
 PYTHON = [sys.executable, "-B", "-m"]
+PROBE = [*PYTHON, "heliograph.ftp", "--config", "hall.conf", "--probe"]
+METRICS = """connections held_up last_upload_timestamp_seconds refusals_total spool_bytes spool_files spool_limit_bytes
+spool_oldest_timestamp_seconds spool_refused_files uploads_total""".split()
 CONFIG = """
 [server]
 nodes = {nodes}, {nodes}
@@ -34,6 +37,7 @@ rename_wait = 60s
 image_bytes_max = 1M
 unfinished_bytes = 256M
 connections_max = 256
+metrics_file = metrics.prom
 
 [camera gate]
 password = {password}
@@ -44,6 +48,7 @@ password = {password}
 to = ftp-yard
 spool = yes
 check = no
+resume = yes
 """
 
 
@@ -89,6 +94,10 @@ def use_server() -> None:
         time.sleep(0.1)
     assert [image.read() for image in spooled] == [PNG[:-20]]
 
+    assert subprocess.run(PROBE).returncode == 0
+    while not (os.path.exists("metrics.prom") and all(f"heliograph_ftp_{name}{{" in Path("metrics.prom").read_text() for name in METRICS)):
+        time.sleep(0.1)
+
 
 for data, code in (PNG, 0), (PNG[:-20], 1):
     Path("checked").write_bytes(data)
@@ -109,3 +118,4 @@ with subprocess.Popen([*PYTHON, "heliograph.ftp", "--config", "hall.conf", "--ve
         use_server()
     finally:
         server.kill()
+assert subprocess.run(PROBE, capture_output=True).returncode != 0
