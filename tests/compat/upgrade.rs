@@ -1,11 +1,12 @@
 //! The released program beside today's build, with every image checked. `tests/compat/upgrade` builds it and runs this.
 //!
-//! All load comes from the released `helio send` and `helio inbox`, and the released program makes the keys.
-//! Nodes have keys and several cores.
+//! All load comes from the released `helio send`, `helio work` and `helio inbox`, and the released program makes the
+//! keys. Nodes have keys and several cores.
 
 #![allow(clippy::unwrap_used)]
 
 mod upgrade_details;
+mod upgrade_order;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -23,6 +24,8 @@ use proto::ids::InboxSeq;
 use proto::versions::Version;
 use serde_json::Value;
 
+use crate::upgrade_order::CAMERAS;
+
 const TODAY: &str = env!("CARGO_BIN_EXE_helio");
 /// Each has a sender of its own. The last one gets sealed images.
 const RECEIVERS: [&str; 3] = ["gallery", "archive", "vault"];
@@ -33,6 +36,8 @@ const BATCH_IMAGES: u64 = 16;
 const BATCHES_MAX: u64 = 500;
 /// Batches of all senders that must be accepted between two changes of the cluster.
 const BATCHES_BETWEEN: u64 = 6;
+/// The same for the batches that pass the ordered pool.
+const TRACKED_BATCHES_BETWEEN: u64 = 2;
 const SHAPE: Shape = Shape { cores: 3, has_keys: true, ..Shape::PLAIN };
 
 /// The released program, as a client of one cluster.
@@ -41,6 +46,7 @@ struct Released {
     folder: PathBuf,
     nodes: String,
     batches: AtomicU64,
+    tracked_batches: AtomicU64,
     is_ending: AtomicBool,
 }
 
@@ -99,7 +105,7 @@ fn upgrade_each(cluster: &mut Cluster, released: &Released) -> Result<(), Proble
     numbers.swap(0, 1);
     // Just after a release, today's build still has its version.
     let is_older = !released.release.speaks(Version::CURRENT);
-    output_of(released.command_of(Path::new(TODAY), &["keys", "client", "auditor", "--read", "*", "--audit"]))?;
+    released.ask(&["keys", "client", "auditor", "--read", "*", "--audit"])?;
     for number in numbers {
         if is_older && check_upgraded(released).is_ok() {
             return Err(Problem(format!("the cluster counts as upgraded before node {number} is")));
@@ -156,6 +162,7 @@ fn under_load(
         folder: folder.path().to_owned(),
         nodes: cluster.client_addresses().join(","),
         batches: AtomicU64::new(0),
+        tracked_batches: AtomicU64::new(0),
         is_ending: AtomicBool::new(false),
     };
     released.ask(&["keys", "init", "--nodes", "3"])?;
@@ -165,18 +172,22 @@ fn under_load(
     released.ask(&["register", "vault", "--seal"])?;
 
     // `archive` receives only at the end, so that images wait through all changes.
-    let mut followers = [released.follow("gallery"), released.follow("vault")];
-    let ledgers = thread::scope(|scope| {
+    let mut followers = vec![released.follow("gallery"), released.follow("vault")];
+    followers.extend(released.start_workers()?);
+    let (ledgers, frames) = thread::scope(|scope| {
         let senders = RECEIVERS.map(|receiver| scope.spawn(move || released.send_to(receiver)));
+        let cameras = CAMERAS.map(|camera| scope.spawn(move || released.film(camera)));
         let changed = released.wait_for_load(&mut cluster).and_then(|()| change(&mut cluster, released));
         let changed = changed.and_then(|()| released.wait_for_load(&mut cluster));
         released.is_ending.store(true, Ordering::Relaxed);
         let ledgers: Result<Vec<Ledger>, Problem> = senders.into_iter().map(|sender| sender.join().unwrap()).collect();
-        ledgers.and_then(|ledgers| changed.map(|()| ledgers))
+        let frames: Result<Vec<u64>, Problem> = cameras.into_iter().map(|camera| camera.join().unwrap()).collect();
+        let sent = (ledgers?, frames?);
+        changed.map(|()| sent)
     })?;
     for follower in &mut followers {
         if let Some(ended) = follower.ended().unwrap() {
-            return Err(Problem(format!("a receiver gave up with {ended}")));
+            return Err(Problem(format!("a receiver or worker gave up with {ended}")));
         }
         follower.terminate().unwrap();
         follower.wait(LONG_TIMEOUT).unwrap();
@@ -185,6 +196,7 @@ fn under_load(
     for (receiver, ledger) in RECEIVERS.into_iter().zip(ledgers) {
         found.add(ledger.findings(receiver, &released.receive_rest(receiver)?));
     }
+    released.check_tracked(&frames)?;
     cluster.check_alive()?;
     println!("{} images", found.received);
     ensure(found.first.is_none(), || format!("{found:?}"))
@@ -224,10 +236,14 @@ impl Released {
     }
 
     fn wait_for_load(&self, cluster: &mut Cluster) -> Result<(), Problem> {
-        let enough = self.batches.load(Ordering::Relaxed) + BATCHES_BETWEEN;
-        cluster.wait_for("more images are accepted", LONG_TIMEOUT, |_| match self.batches.load(Ordering::Relaxed) {
-            batches if batches >= enough => Ok(()),
-            batches => Err(Problem(format!("{batches} of {enough} batches are"))),
+        let wanted = self.batches.load(Ordering::Relaxed) + BATCHES_BETWEEN;
+        let wanted_tracked = self.tracked_batches.load(Ordering::Relaxed) + TRACKED_BATCHES_BETWEEN;
+        cluster.wait_for("more images are accepted and worked on", LONG_TIMEOUT, |_| {
+            let batches = self.batches.load(Ordering::Relaxed);
+            let tracked = self.tracked_batches.load(Ordering::Relaxed);
+            ensure(batches >= wanted && tracked >= wanted_tracked, || {
+                format!("{batches} of {wanted} batches are accepted, and {tracked} of {wanted_tracked} worked on")
+            })
         })
     }
 

@@ -16,7 +16,7 @@ struct User<'a> {
     folder: &'a Path,
 }
 
-/// Both programs use details and pools, before and after the upgrade.
+/// Both programs use details and an ordered pool, before and after the upgrade.
 pub fn check_kept(release: &Release) -> Result<(), Problem> {
     let folder = tempfile::tempdir().unwrap();
     let user = User::with_card(&release.program, folder.path());
@@ -24,7 +24,7 @@ pub fn check_kept(release: &Release) -> Result<(), Problem> {
     let new = Cluster::start(setup(None, 1))?;
     old.wait_for("the release enables its version", LONG_TIMEOUT, |old| user.released(old, "cluster upgraded"))?;
     user.released(&old, "register review linked")?;
-    user.today(&old, "register detect --pool --attempts 2")?;
+    user.today(&old, "register detect --pool --order-by line --attempts 2")?;
     let send = |key: &str| format!("send -r card --from camera --to detect --label line=3 --idempotency-key {key}");
     user.released(&old, &send("before"))?;
     user.today(&old, "work detect --result-to review -- cat")?;
@@ -83,12 +83,10 @@ impl<'a> User<'a> {
         self.today(new, &format!("link add old {} --access new.pem", old.address(1).client)).map(drop)
     }
 
-    /// The names of all images that the released program receives, sorted in pairs.
+    /// The names of all images that the released program receives.
     fn names(&self, cluster: &Cluster, receiver: &str) -> Result<Vec<String>, Problem> {
         let lines = self.released(cluster, &format!("inbox {receiver} --out {receiver} --json"))?;
         let name = |line: &str| line.parse::<Value>().unwrap()["name"].as_str().unwrap().to_owned();
-        let mut names: Vec<String> = lines.lines().map(name).collect();
-        names.chunks_mut(2).for_each(<[String]>::sort);
-        Ok(names)
+        Ok(lines.lines().map(name).collect())
     }
 }

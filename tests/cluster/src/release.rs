@@ -7,14 +7,14 @@ use proto::versions::Version;
 use crate::{Problem, command, problem};
 
 /// Each release that runs beside today's program, and its protocol.
-const RELEASES: [(&str, u16); 1] = [("0.6.0", 13)];
+const RELEASES: [(&str, u16); 1] = [("0.7.0", 14)];
 
 /// The program of a release, or another build of today's version.
 #[derive(Clone, Debug)]
 pub struct Release {
     /// Its absolute path.
     pub program: PathBuf,
-    /// Such as `0.6.0`.
+    /// Such as `0.7.0`.
     pub name: &'static str,
     /// The newest protocol version that it speaks.
     pub protocol: Version,
@@ -30,7 +30,7 @@ impl Release {
         let mut known = RELEASES.into_iter().chain([(env!("CARGO_PKG_VERSION"), Version::CURRENT.0)]);
         let (name, protocol) = known.find(|(known, _)| *known == name).ok_or_else(|| {
             Problem(format!(
-                "{} says {said:?}: if that is a release after 0.6.0, add it to {}",
+                "{} says {said:?}: if that is a release after 0.7.0, add it to {}",
                 program.display(),
                 file!()
             ))
