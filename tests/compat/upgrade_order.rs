@@ -1,9 +1,11 @@
 //! The part of the load that passes an ordered pool: released cameras and workers, whose results must keep each camera's order.
 
 use std::fs;
+use std::process::Stdio;
 use std::sync::atomic::Ordering;
 
 use cluster::ledger::bytes_of;
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{NodeProcess, Problem, ensure};
 
 use crate::{BATCH_IMAGES, BATCHES_MAX, LENGTHS, Released};
@@ -23,19 +25,25 @@ impl Released {
         self.ask(&["register", "track", "--pool", "--order-by", "origin", "--when-failed", "stop-key"])?;
         self.ask(&["register", TRACKED])?;
         let arguments = ["work", "track", "--follow", "--jobs", "2", "--result-to", TRACKED, "--", "cat"];
-        Ok([(); 2].map(|()| NodeProcess::spawn(&mut self.command_of(&self.release.program, &arguments)).unwrap()))
+        let mut command = self.command_of(&self.release.program, &arguments);
+        // It prints a line for each job.
+        command.stderr(Stdio::null());
+        Ok([(); 2].map(|()| NodeProcess::spawn(&mut command).unwrap()))
     }
 
     /// Sends batches until the end, each when the workers have finished the one before. Returns the number of frames.
     pub(crate) fn film(&self, camera: &str) -> Result<u64, Problem> {
         let folder = self.folder.join(format!("from-{camera}"));
+        // A job at a killed node may wait for its lease to expire, and then for its retry.
+        let timeout = LONG_TIMEOUT.as_secs().to_string();
         let mut frames = 0;
         while frames < BATCHES_MAX * BATCH_IMAGES && !self.is_ending.load(Ordering::Relaxed) {
             fs::create_dir(&folder).unwrap();
             for number in frames..frames + BATCH_IMAGES {
                 fs::write(folder.join(format!("{camera}-{number:06}")), frame(number)).unwrap();
             }
-            self.ask(&["send", folder.to_str().unwrap(), "--from", camera, "--to", "track", "--wait", "received"])?;
+            let path = folder.to_str().unwrap();
+            self.ask(&["send", path, "--from", camera, "--to", "track", "--wait", "received", "--timeout", &timeout])?;
             fs::remove_dir_all(&folder).unwrap();
             frames += BATCH_IMAGES;
             self.tracked_batches.fetch_add(1, Ordering::Relaxed);
