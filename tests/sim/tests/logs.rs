@@ -1,4 +1,4 @@
-//! Logs that clusters of each protocol version have written give the states that release 0.6.0 computed from them.
+//! Logs that clusters of each protocol version have written give the states that the releases computed from them.
 //! `tests/sim/logs/README.md` says how they were recorded.
 
 use std::fs::File;
