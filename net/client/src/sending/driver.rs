@@ -369,6 +369,10 @@ impl SenderDriver {
                 }
             }
         }
+        if bundle.images.len() > 1 {
+            tracing::trace!(bundled_images = bundle.images.len(), "sends a bundle");
+            self.shared.lock().bundled_images += bundle.images.len() as u64;
+        }
         if !body.is_empty() {
             bundle.crc32 = crc32(&body);
             self.io.send_chunk(connection, &ClientRequest::Bundle(bundle), &body).await;

@@ -126,6 +126,12 @@ impl AsyncSender {
         self.shared.lock().connections
     }
 
+    /// How many images it has sent in a bundle with others.
+    #[doc(hidden)]
+    pub fn bundled_images(&self) -> u64 {
+        self.shared.lock().bundled_images
+    }
+
     /// Whether it can send nothing more, as when another cluster has taken the addresses of its own.
     pub fn has_ended(&self) -> bool {
         self.shared.lock().ended

@@ -41,6 +41,8 @@ pub(crate) struct SenderState {
     /// The last accepted record of each timeline, <= TIMELINES_MAX.
     pub pasts: Vec<TimelinePosition>,
     pub connections: u64,
+    /// Images that were sent in a bundle with others.
+    pub bundled_images: u64,
     /// An image was refused with `Refusal::WrongSeal`, so the cached keys are stale.
     pub was_wrong_seal: bool,
 }
