@@ -9,7 +9,7 @@
 //! Tests take their cluster's `shape` from one place, with `Setup::shaped`. `Setup::new` ignores it.
 //!
 //! The process faults (`tests/cluster/faults`) put each node into a network of its own, and on a drive that can lose its
-//! power: `network` and `drive`.
+//! power: `network` and `drive`. They share the load `pipeline` with the network tests.
 
 mod commands;
 pub mod discards;
@@ -21,6 +21,8 @@ pub mod http;
 pub mod keyring;
 pub mod network;
 pub mod nodes;
+#[cfg(feature = "harness")]
+pub mod pipeline;
 pub mod probes;
 pub mod random;
 mod release;
