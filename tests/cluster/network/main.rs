@@ -17,6 +17,7 @@ mod far;
 mod hosts;
 mod images;
 mod nodes;
+mod ordered;
 mod runs;
 mod slow;
 mod soak;
@@ -102,6 +103,9 @@ const SCENARIOS: &[Scenario] = &[
     slow("satellite-link", |context| slow::satellite(context, TransferKind::Link)),
     slow("satellite-send", |context| slow::satellite(context, TransferKind::Send)),
     slow("satellite-inbox", |context| slow::satellite(context, TransferKind::Inbox)),
+    slow("ordered-cuts", ordered::cuts),
+    slow("ordered-far-nodes", ordered::far_nodes),
+    slow("ordered-satellite", ordered::satellite),
     slow("far-nodes", far::far_nodes),
     slow("many-senders", crowds::many_senders),
     slow("512kbit-send", |context| slow::mobile(context, TransferKind::Send, LinkProfile::mobile(512))),
