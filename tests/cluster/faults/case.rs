@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use cluster::ledger::LedgerFindings;
 use cluster::nodes::NodeLocation;
+use cluster::pipeline::Report;
 use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, Problem, Release, Setup, Shape, problem};
 
@@ -33,7 +34,7 @@ pub enum Rights {
 pub struct Case {
     /// Its name.
     pub name: &'static str,
-    /// Whether this is the long form.
+    /// Whether this is the full form. The short one has fewer of each fault, for runs in many shapes or of two versions.
     pub is_full: bool,
     /// What it may do to the machine.
     pub rights: Rights,
@@ -68,9 +69,23 @@ pub struct Outcome {
     pub notes: Vec<String>,
     /// Faults not tried: what, why and the remedy.
     pub not_run: Vec<String>,
+    /// How many faults there had been when the last cluster was upgraded.
+    pub faults_at_upgrade: Option<u64>,
 }
 
 impl Outcome {
+    /// All faults so far.
+    pub fn fault_count(&self) -> u64 {
+        self.faults.iter().map(|(_, count)| count).sum()
+    }
+
+    /// Adds the result of a pipeline.
+    pub fn add_pipeline(&mut self, report: Report) {
+        self.accepted += report.frames;
+        self.notes.push(report.to_string());
+        self.findings.add(report.findings);
+    }
+
     /// Adds the result of a load.
     pub fn add(&mut self, tally: Tally) {
         self.accepted += tally.accepted;
@@ -81,6 +96,9 @@ impl Outcome {
         ));
         self.findings.add(tally.findings);
         self.unsettled.extend(tally.unsettled);
+        if let Some(report) = tally.pipeline {
+            self.add_pipeline(report);
+        }
         if tally.again > 0 {
             self.notes.push(format!(
                 "{} images came again to receivers that reconnected before their acknowledgements were committed",
@@ -112,7 +130,7 @@ impl Case {
         self.rights >= Rights::User
     }
 
-    /// The number for the long form or for the short one.
+    /// The number for the full form or for the short one.
     pub fn scale<T>(&self, full: T, short: T) -> T {
         if self.is_full { full } else { short }
     }

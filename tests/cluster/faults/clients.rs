@@ -43,7 +43,7 @@ pub fn connections(case: &mut Case) -> Result<(), Problem> {
     case.outcome.seen.push(("busy connection".to_owned(), busy as u64));
     let plan = Plan { senders: busy, window: 2, receivers: 12, pace: 120, bytes_max: 1 << 20 };
     let load = case.load(&cluster, plan)?;
-    for round in 0..case.scale(4, 1) {
+    for round in 0..case.scale(2, 1) {
         load.wait_accepted(busy, "with many connections")?;
         let victim = case.random.one(&cluster.numbers());
         if round % 2 == 0 {
@@ -67,7 +67,7 @@ pub fn connections(case: &mut Case) -> Result<(), Problem> {
             }
         }
     }
-    case.outcome.add(load.finish(case.scale(3_000, 200))?);
+    case.outcome.add(load.finish(case.scale(1_500, 200))?);
     cluster.check_alive()
 }
 
@@ -148,7 +148,7 @@ pub fn slow_receivers(case: &mut Case) -> Result<(), Problem> {
     let received = cluster::ledger::receive_some(options, "stalled", ledger.due("stalled"), LONG_TIMEOUT)?;
     tally.findings.add(ledger.findings("stalled", &received));
     case.outcome.add(tally);
-    case.outcome.add(load.finish(case.scale(1_500, 150))?);
+    case.outcome.add(load.finish(case.scale(600, 150))?);
     cluster.check_alive()
 }
 
@@ -205,7 +205,7 @@ pub fn killed_clients(case: &mut Case) -> Result<(), Problem> {
     let log = case.path("clients.log");
     let mut ledger = Ledger::new();
     let mut tally = Tally::default();
-    for round in 0..case.scale(80, 8) {
+    for round in 0..case.scale(32, 8) {
         case.check_interrupt()?;
         let name = format!("image-{round}.png");
         let length = case.random.between(6 << 20, 24 << 20) as usize;

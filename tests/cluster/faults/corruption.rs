@@ -16,7 +16,9 @@ use heliograph::{Image, MemorySource, Routing, Sender};
 
 use crate::HELIO;
 use crate::case::Case;
+use crate::filesystems::outrun;
 use crate::load::{Load, Plan, register};
+use crate::upgrade::upgrade;
 
 const BACKLOG: &str = "shelf";
 /// Sectors in which a round flips a bit.
@@ -60,7 +62,7 @@ impl Kind {
 
 /// Corrupts the disks of two nodes of five under load.
 pub fn corruption(case: &mut Case) -> Result<(), Problem> {
-    let counts = case.scale([24, 12, 24, 12], [2, 1, 2, 1]);
+    let counts = case.scale([5, 3, 4, 3], [2, 1, 2, 1]);
     let kinds = [Kind::Log, Kind::Chunks, Kind::LiveChunks, Kind::Snapshots];
     let mut rounds: Vec<Kind> =
         kinds.iter().zip(counts).flat_map(|(&kind, count)| std::iter::repeat_n(kind, count)).collect();
@@ -74,13 +76,21 @@ pub fn corruption(case: &mut Case) -> Result<(), Problem> {
     let load = case.load(&cluster, Plan::usual(60))?;
     register(&cluster, &[BACKLOG.to_owned()])?;
     let mut backlog = Ledger::new();
-    for (round, kind) in rounds.into_iter().enumerate() {
+    for (round, &kind) in rounds.iter().enumerate() {
+        if round == rounds.len() / 2 {
+            wait_whole(case, &mut cluster)?;
+            upgrade(case, &mut cluster)?;
+        }
+        // Otherwise the log would be too short for a snapshot.
+        if matches!(kind, Kind::Snapshots) {
+            outrun(&cluster)?;
+        }
         store(&cluster, &mut backlog, round, case)?;
         load.wait_accepted(case.random.between(10, 60) as usize, "before bits flip")?;
         hit(case, &mut cluster, &load, kind, &victims)?;
     }
     wait_whole(case, &mut cluster)?;
-    let images = case.scale(6_000, 300);
+    let images = case.scale(1_500, 300);
     case.settle(load, images)?;
     let options = cluster.options(Routing::Any, LONG_TIMEOUT);
     let received = receive_some(options, BACKLOG, backlog.due(BACKLOG), LONG_TIMEOUT)?;

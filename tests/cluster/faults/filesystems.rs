@@ -13,6 +13,7 @@ use heliograph::Routing;
 use crate::HELIO;
 use crate::case::Case;
 use crate::load::Plan;
+use crate::upgrade::upgrade;
 
 /// Each filesystem, and what `helio doctor` must warn of.
 const KINDS: [(&str, Option<&str>); 4] =
@@ -87,6 +88,9 @@ fn live(case: &mut Case, kinds: &[(&str, Option<&str>)], flush: &str) -> Result<
         case.count("node that was killed, and missed several segments");
     }
     for sector_bytes in [512, 4096] {
+        if sector_bytes == 4096 {
+            upgrade(case, &mut cluster)?;
+        }
         load.wait_accepted(case.scale(40, 10), "before the directories are copied")?;
         cluster.kill_together(&cluster.numbers())?;
         let copy = |from: &Path, to: &Path| run("cp", &["-r", &from.to_string_lossy(), &to.to_string_lossy()]);

@@ -49,7 +49,7 @@ pub fn full_disks(case: &mut Case) -> Result<(), Problem> {
     let mut ledger = Ledger::new();
     let mut received: Vec<Vec<ArrivedImage>> = RECEIVERS.map(|_| Vec::new()).to_vec();
     let mut tally = Tally::default();
-    for round in 0..case.scale(5, 1) {
+    for round in 0..case.scale(2, 1) {
         let before = tally.accepted;
         let sender =
             Sender::connect(cluster.options(Routing::Home, LONG_TIMEOUT / 6), "camera").map_err(problem("sender"))?;

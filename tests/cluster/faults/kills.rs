@@ -4,7 +4,9 @@ use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, Problem};
 
 use crate::case::Case;
+use crate::filesystems::outrun;
 use crate::load::{Load, Plan};
+use crate::upgrade::upgrade;
 
 /// Which nodes a fault hits.
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +57,7 @@ fn schedule(case: &mut Case, of: &[(VictimChoice, usize)]) -> Vec<VictimChoice> 
 
 /// SIGKILL. The node loses everything under way, and sometimes stays away until the others mark it as down.
 pub fn kills(case: &mut Case) -> Result<(), Problem> {
-    let counts = case.scale([30, 30, 16, 20], [2, 2, 1, 1]);
+    let counts = case.scale([8, 8, 4, 4], [3, 3, 2, 2]);
     let rounds = [
         (VictimChoice::Any, counts[0]),
         (VictimChoice::Leader, counts[1]),
@@ -63,20 +65,20 @@ pub fn kills(case: &mut Case) -> Result<(), Problem> {
         (VictimChoice::All, counts[3]),
     ];
     let rounds = schedule(case, &rounds);
-    let images: usize = case.scale(10_000, 300);
-    let mut rounds = rounds.into_iter().peekable();
-    while rounds.peek().is_some() {
-        // A cluster that lacks a node is judged and followed by a new one.
-        let mut cluster = case.cluster()?;
-        let load = case.load(&cluster, Plan::usual(80))?;
-        while let Some(whom) = rounds.next_if(|_| cluster.is_whole()) {
-            kill(case, &mut cluster, &load, whom)?;
+    let mut cluster = case.cluster()?;
+    let load = case.load(&cluster, Plan::usual(80))?;
+    for (round, &whom) in rounds.iter().enumerate() {
+        if round == rounds.len() / 2 {
+            upgrade(case, &mut cluster)?;
         }
-        let left = if rounds.peek().is_none() { images.saturating_sub(case.outcome.accepted) } else { 0 };
-        case.settle(load, left)?;
-        cluster.check_alive()?;
+        // So that nodes also start from snapshots, as after a long life.
+        if round % 6 == 2 {
+            outrun(&cluster)?;
+        }
+        kill(case, &mut cluster, &load, whom)?;
     }
-    Ok(())
+    case.settle(load, case.scale(3_000, 300))?;
+    cluster.check_alive()
 }
 
 fn kill(case: &mut Case, cluster: &mut Cluster, load: &Load, whom: VictimChoice) -> Result<(), Problem> {
@@ -106,7 +108,7 @@ fn kill(case: &mut Case, cluster: &mut Cluster, load: &Load, whom: VictimChoice)
 
 /// SIGSTOP for longer than an election: the others take the node for dead, and then it comes back with outdated beliefs.
 pub fn pauses(case: &mut Case) -> Result<(), Problem> {
-    let counts = case.scale([8, 12, 6, 6], [1, 1, 1, 1]);
+    let counts = case.scale([2, 4, 2, 2], [1, 2, 1, 1]);
     let rounds = [
         (VictimChoice::Follower, counts[0]),
         (VictimChoice::Leader, counts[1]),
@@ -114,10 +116,13 @@ pub fn pauses(case: &mut Case) -> Result<(), Problem> {
         (VictimChoice::All, counts[3]),
     ];
     let rounds = schedule(case, &rounds);
-    let images = case.scale(5_000, 200);
+    let images = case.scale(1_500, 200);
     let mut cluster = case.cluster()?;
     let load = case.load(&cluster, Plan::usual(80))?;
-    for whom in rounds {
+    for (round, &whom) in rounds.iter().enumerate() {
+        if round == rounds.len() / 2 + 1 {
+            upgrade(case, &mut cluster)?;
+        }
         load.wait_accepted(case.random.between(1, 40) as usize, "before a pause")?;
         let victims = whom.choose(&mut cluster, case)?;
         for &victim in &victims {

@@ -4,6 +4,8 @@
 //! and acknowledge them. In the end each receiver must have every accepted image once, in order, with the bytes that were
 //! sent. As long as there is a majority, or it comes back, a refused or abandoned image is a failure, too. Only a full disk
 //! may refuse images.
+//!
+//! Beside them runs a `Pipeline`, with an ordered pool, bundles, outputs and a standby.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -12,6 +14,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cluster::ledger::{LedgerFindings, bytes_of};
+use cluster::pipeline::{Pipeline, Report};
 use cluster::timeout::LONG_TIMEOUT;
 use cluster::timeout::SHORT_TIMEOUT;
 use cluster::wait::wait_for;
@@ -25,6 +28,10 @@ const LISTEN: Duration = Duration::from_millis(200);
 /// A sender that is late by more than this does not catch up.
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(10);
+/// Shorter than many faults, so that leases run out.
+const PIPELINE_LEASE: Duration = Duration::from_secs(3);
+/// With two cameras, that gives about 12 frames a second.
+const PIPELINE_GAP: Duration = Duration::from_millis(1300);
 
 /// How much load to make.
 #[derive(Clone, Copy, Debug)]
@@ -54,6 +61,9 @@ pub struct Load {
     names: Vec<String>,
     senders: Vec<JoinHandle<Result<(), Problem>>>,
     receivers: Vec<JoinHandle<Result<(), Problem>>>,
+    // `None` once it is finished.
+    pipeline: Option<Pipeline>,
+    options: Options,
 }
 
 struct Shared {
@@ -87,6 +97,8 @@ pub struct Tally {
     pub pauses: [Duration; 2],
     /// The image that took longest until a receiver had it: who got it, and when it was accepted, in brackets. For the logs of the nodes.
     pub slowest: String,
+    /// The result of its pipeline.
+    pub pipeline: Option<Report>,
 }
 
 impl Load {
@@ -100,6 +112,7 @@ impl Load {
     ) -> Result<Load, Problem> {
         let names: Vec<String> = (1..=plan.receivers).map(|number| format!("receiver-{number}")).collect();
         register(cluster, &names)?;
+        let pipeline = Some(start_pipeline(cluster, interrupt, random)?);
         let shared = Arc::new(Shared {
             interrupt: interrupt.clone(),
             ledger: Mutex::default(),
@@ -132,7 +145,7 @@ impl Load {
             thread::spawn(move || shared.receive_all(number, &name, &options))
         });
         let receivers = receivers.collect();
-        Ok(Load { shared, names, senders, receivers })
+        Ok(Load { shared, names, senders, receivers, pipeline, options: cluster.options(Routing::Any, LONG_TIMEOUT) })
     }
 
     /// Images accepted so far.
@@ -145,6 +158,7 @@ impl Load {
         let from = self.accepted();
         wait_for(what, LONG_TIMEOUT, POLL, || {
             self.shared.check_interrupt()?;
+            self.pipeline.as_ref().map_or(Ok(()), Pipeline::check)?;
             let got = self.accepted() - from;
             Ok(ensure(got >= more, || format!("{got} of {more} images were accepted")))
         })
@@ -173,7 +187,8 @@ impl Load {
         self.join(true)?;
         self.shared.settled.store(true, Ordering::Release);
         self.join(false)?;
-        Ok(self.shared.tally(&self.names))
+        let pipeline = self.pipeline.take().map(|pipeline| pipeline.finish(self.options.clone())).transpose()?;
+        Ok(Tally { pipeline, ..self.shared.tally(&self.names) })
     }
 
     /// Waits until all senders, or all receivers, have ended.
@@ -195,6 +210,25 @@ impl Drop for Load {
     fn drop(&mut self) {
         self.shared.is_dropped.store(true, Ordering::Release);
     }
+}
+
+/// Starts two cameras, three workers and two receivers, and waits for the first result.
+pub fn start_pipeline(
+    cluster: &Cluster,
+    interrupt: &Arc<AtomicBool>,
+    random: &mut Random,
+) -> Result<Pipeline, Problem> {
+    let options = |routing| cluster.options(routing, LONG_TIMEOUT);
+    let mut pipeline = Pipeline::register(options(Routing::Any), PIPELINE_LEASE, random.number(), interrupt.clone())?;
+    for _ in 0..3 {
+        pipeline.add_worker(options(Routing::Any));
+    }
+    for routing in [Routing::Home, Routing::Any] {
+        pipeline.add_receiver(options(routing));
+        pipeline.add_camera(options(routing), PIPELINE_GAP);
+    }
+    pipeline.wait_arrived(1)?;
+    Ok(pipeline)
 }
 
 /// Registers receivers.
@@ -310,6 +344,7 @@ impl Shared {
             findings: LedgerFindings::default(),
             pauses,
             slowest,
+            pipeline: None,
         };
         for (number, name) in names.iter().enumerate() {
             tally.findings.add(self.judge(number, name));

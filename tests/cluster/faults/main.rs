@@ -1,14 +1,17 @@
 //! The process faults: real nodes are killed, paused, cut off, and lose their disks and their power. Every image is checked.
 //!
 //! ```text
-//! cargo test --release -p tools --test faults -- --full      at least 20,000 images, at most 30 minutes on 2 cores
-//! cargo test --release -p tools --test faults -- --short     the same faults, fewer of each, some minutes
-//! cargo test --release -p tools --test faults -- --only members     one part of the full run
+//! cargo test --profile checked --workspace --test faults -- --full            every fault, at least 20,000 images
+//! cargo test --profile checked --workspace --test faults -- --only members    one part of that
+//! cargo test --profile checked --workspace --test faults -- --short           fewer of each, for many shapes or two versions
 //! ```
 //!
 //! As root everything runs. For an ordinary user, faults that need root are reported as "not run" with the reason. `--seed`
-//! repeats the choices of a run (not the timing of the machine), `--only PART` runs one part, `--keep` keeps the files. With
-//! `--other PROGRAM` each cluster has nodes of two versions. Exit code 0 only if nothing was lost, doubled, changed, reordered or given up.
+//! repeats the choices of a run (not the timing of the machine), and `--keep` keeps the files. With `--other PROGRAM` each
+//! cluster has nodes of two versions, and many parts upgrade theirs amid the faults. Exit code 0 only if nothing was lost,
+//! doubled, changed, reordered or given up.
+//!
+//! Parts mostly wait, so several run at once, each in a process and in namespaces of its own.
 //!
 //! Clusters have the shape in `tests/shape`, or in `HELIO_SHAPE`. A fault that needs a certain number of nodes names it.
 //!
@@ -26,6 +29,7 @@ mod kills;
 mod load;
 mod members;
 mod namespaces;
+mod part;
 mod partitions;
 mod pools;
 mod power;
@@ -34,30 +38,30 @@ mod replay;
 mod report;
 mod routes;
 mod unequal;
+mod upgrade;
 mod watched;
 mod writers;
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::mpsc;
-use std::time::Instant;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError, RwLock, mpsc};
 
 use clap::Parser;
-use cluster::files::show_logs;
-use cluster::runner::{Completion, EXIT_USAGE, Runner, strict_exit_code, trial};
-use cluster::{Problem, Release, Shape, ensure, problem};
+use cluster::drive::filesystem;
+use cluster::runner::{EXIT_USAGE, Runner, strict_exit_code, trial};
+use cluster::{Problem, Shape, ensure, problem};
 
-use crate::case::{Case, Outcome, Rights};
-use cluster::drive::filesystem::{self, Resizable};
-use cluster::random::Random;
+use crate::case::Rights;
+use crate::part::{Part, Summary};
 
 /// The executable under test.
 pub const HELIO: &str = env!("CARGO_BIN_EXE_helio");
 /// Minimum images of a full run.
-const IMAGES_MIN_FULL: usize = 20_000;
-/// Log lines shown of each node when a part failed.
-const LOG_TAIL_LINES: usize = 15;
+const IMAGES_MIN_FULL: u64 = 20_000;
+/// Parts that root runs at once. An ordinary user can lock only enough memory for one.
+const JOBS_OF_ROOT: usize = 3;
 
 /// Breaks a cluster of real nodes in every way and checks each image.
 #[derive(Parser, Debug)]
@@ -69,14 +73,17 @@ struct Arguments {
     /// Repeats the choices of the run that printed this seed.
     #[arg(long)]
     seed: Option<u64>,
-    /// Node 1 of each cluster runs this program `helio`, of another version, at every other start. Given twice, node 2 runs the second one.
-    /// The last node always runs the first one, so that the cluster stays mixed.
+    /// One or two nodes of each cluster, as its part draws, run this program `helio` of an older version at every other start.
+    /// The last node always runs it, until the part upgrades the cluster. Of several programs, each part draws one.
     #[arg(long, value_name = "PROGRAM")]
     other: Vec<PathBuf>,
+    /// Parts that run at the same time [default: 3; 1 for an ordinary user]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    jobs: Option<u16>,
     /// Keeps the files of the run, and says where.
     #[arg(long)]
     keep: bool,
-    /// Internal: this is the inner half, with its files in this folder.
+    /// Internal: this is the inner half, which runs the part that this folder is named after.
     #[arg(long, hide = true)]
     inside: Option<PathBuf>,
     /// Internal: the rights of the inner half.
@@ -87,40 +94,39 @@ struct Arguments {
     work: Option<String>,
 }
 
-type Run = fn(&mut Case) -> Result<(), Problem>;
-
-const PARTS: [(&str, Run); 31] = [
-    ("kills", kills::kills),
-    ("pauses", kills::pauses),
-    ("partitions", partitions::partitions),
-    ("network-backlog", half_broken::backlog),
-    ("network-mtu", half_broken::wrong_mtu),
-    ("network-slow-port", half_broken::slow_port),
-    ("network-flaps", half_broken::flaps),
-    ("network-firewall", half_broken::forgetful_firewall),
-    ("full-disks", full::full_disks),
-    ("power-cuts", power::cuts),
-    ("failed-flushes", power::failed_flushes),
-    ("hung-drives", power::hung_drives),
-    ("read-errors", drives::read_errors),
-    ("late-reads", drives::late_reads),
-    ("forbidden-files", drives::forbidden_files),
-    ("failed-drives", drives::failed_drives),
-    ("short-queues", drives::short_queues),
-    ("scrub-restarts", drives::scrub_restarts),
-    ("filesystems", filesystems::filesystems),
-    ("slow-receivers", clients::slow_receivers),
-    ("connections", clients::connections),
-    ("killed-clients", clients::killed_clients),
-    ("receivers", receivers::receivers),
-    ("rot", corruption::corruption),
-    ("members", members::members),
-    ("pools", pools::pools),
-    ("replay", replay::replay),
-    ("routes", routes::routes),
-    ("watched-folder", watched::folder),
-    ("watched-drives", watched::drives),
-    ("unequal", unequal::unequal),
+/// The longest come first, and one that runs alone last.
+const PARTS: &[Part] = &[
+    Part::new("members", members::members),
+    Part::new("partitions", partitions::partitions),
+    Part::new("watched-folder", watched::folder),
+    Part::new("filesystems", filesystems::filesystems),
+    Part::new("kills", kills::kills),
+    Part::new("power-cuts", power::cuts),
+    Part::new("rot", corruption::corruption),
+    Part::new("pools", pools::pools),
+    Part::new("pauses", kills::pauses),
+    Part::new("routes", routes::routes),
+    Part::new("replay", replay::replay),
+    Part::new("network-backlog", half_broken::backlog),
+    Part::new("network-mtu", half_broken::wrong_mtu),
+    Part::new("network-slow-port", half_broken::slow_port),
+    Part::new("network-flaps", half_broken::flaps),
+    Part::new("network-firewall", half_broken::forgetful_firewall),
+    Part::new("full-disks", full::full_disks),
+    Part::new("failed-flushes", power::failed_flushes),
+    Part::new("hung-drives", power::hung_drives),
+    Part::new("watched-drives", watched::drives),
+    Part::new("connections", clients::connections),
+    Part::new("receivers", receivers::receivers),
+    Part::new("slow-receivers", clients::slow_receivers),
+    Part::new("killed-clients", clients::killed_clients),
+    Part::new("read-errors", drives::read_errors).unmixed(),
+    Part::new("late-reads", drives::late_reads).unmixed(),
+    Part::new("forbidden-files", drives::forbidden_files).unmixed(),
+    Part::new("failed-drives", drives::failed_drives).unmixed(),
+    Part::new("short-queues", drives::short_queues).unmixed(),
+    Part::new("scrub-restarts", drives::scrub_restarts).unmixed(),
+    Part::new("unequal", unequal::unequal).unmixed().alone(),
 ];
 
 fn main() -> ExitCode {
@@ -129,10 +135,13 @@ fn main() -> ExitCode {
         println!("not run: the process faults run only on request: use --short, --full or --help");
         return ExitCode::from(EXIT_USAGE);
     }
-    let outcome = match &arguments.work {
-        Some(nodes) => routes::worker::run(nodes).map(|()| ExitCode::SUCCESS),
-        None if arguments.inside.is_some() => inner(arguments),
-        None => outer(arguments),
+    let outcome = match (&arguments.work, &arguments.inside) {
+        (Some(nodes), _) => routes::worker::run(nodes).map(|()| ExitCode::SUCCESS),
+        (None, Some(folder)) => {
+            let part = PARTS.iter().find(|part| folder.ends_with(part.name));
+            part.expect("the folder has the name of its part").run_here(&arguments, folder).map(|()| ExitCode::SUCCESS)
+        }
+        (None, None) => outer(&arguments),
     };
     match outcome {
         Ok(code) => code,
@@ -143,99 +152,55 @@ fn main() -> ExitCode {
     }
 }
 
-/// Makes the folder, and runs the inner half.
-fn outer(arguments: Arguments) -> Result<ExitCode, Problem> {
+/// Makes the folder, and runs an inner half for each part.
+fn outer(arguments: &Arguments) -> Result<ExitCode, Problem> {
     let (rights, reason) = namespaces::rights();
-    let folder = tempfile::Builder::new().prefix("heliograph-faults-").tempdir().map_err(problem("no folder"))?;
     if rights < Rights::Root {
         println!("not everything can run here: {reason}");
     }
-    let mut inner: Vec<String> = std::env::args().skip(1).collect();
-    inner.push(format!("--rights={rights:?}").to_lowercase());
-    inner.push(format!("--inside={}", folder.path().display()));
-    let status = namespaces::run_inside(rights, &inner)?;
-    if arguments.keep {
-        println!("files are in {}", folder.keep().display());
-    } else {
-        match folder.close() {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(Problem(format!("cannot remove the folder of the run: {error}")));
-            }
-            _ => {}
-        }
-    }
-    Ok(status.code().and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
-}
-
-/// Runs the parts.
-fn inner(arguments: Arguments) -> Result<ExitCode, Problem> {
-    let Arguments { runner, rights, keep, .. } = arguments;
-    let folder = arguments.inside.expect("the inner half gets it");
     let seed = arguments.seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
-    let others = arguments.other.iter().map(|program| Release::from_program(program)).collect::<Result<Vec<_>, _>>()?;
     let shape = Shape::from_environment()?;
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     println!("faults --seed {seed}: {cpus} CPUs, rights {rights:?}, {shape}");
-    let interrupt = namespaces::arrive(rights)?;
     if let Some(kind) = filesystem::chosen() {
-        ensure(rights == Rights::Root && !keep, || "HELIO_FILESYSTEM needs root, and keeps no files".to_owned())?;
-        Resizable::mount(kind, &folder, 32 << 30)?;
+        ensure(rights == Rights::Root && !arguments.keep, || "HELIO_FILESYSTEM needs root, and keeps no files".into())?;
         println!("all files are on {kind}");
     }
-    let (ended, outcomes) = mpsc::channel();
-    let trials = PARTS.map(|(name, run)| {
-        let mut case = Case {
-            name,
-            is_full: !runner.short,
-            rights,
-            shape,
-            folder: folder.join(name),
-            random: Random::new(seed, name),
-            interrupt: interrupt.clone(),
-            others: others.clone(),
-            outcome: Outcome::default(),
-        };
-        let ended = ended.clone();
-        trial(name, move || {
-            let verdict = run_part(&mut case, run, keep).map_err(problem(format!("seed {seed}")));
-            ended.send(case.outcome).expect("the sums are made after the last part");
+    let mut folder = tempfile::Builder::new().prefix("heliograph-faults-").tempdir().map_err(problem("no folder"))?;
+    folder.disable_cleanup(arguments.keep);
+    let mut inner = Vec::from_iter(std::env::args().skip(1));
+    inner.push(format!("--rights={rights:?}").to_lowercase());
+    if arguments.seed.is_none() {
+        inner.push(format!("--seed={seed}"));
+    }
+    let stop = namespaces::stop_flag()?;
+    let machine = Arc::new(RwLock::new(()));
+    let (ended, summaries) = mpsc::channel();
+    let parts = PARTS.iter().filter(|part| part.mixes_versions || arguments.other.is_empty());
+    let trials = parts.map(|part| {
+        let folder = folder.path().join(part.name);
+        let (inner, stop, machine, ended) = (inner.clone(), stop.clone(), machine.clone(), ended.clone());
+        trial(part.name, move || {
+            let _whole = part.runs_alone.then(|| machine.write().unwrap_or_else(PoisonError::into_inner));
+            let _share = (!part.runs_alone).then(|| machine.read().unwrap_or_else(PoisonError::into_inner));
+            ensure(!stop.load(Ordering::Acquire), || "interrupted".to_owned())?;
+            let summary = part.run_apart(rights, inner, &folder, &stop)?;
+            let verdict = summary.verdict().map_err(problem(format!("seed {seed}")));
+            ended.send(summary).expect("the sums are made after the last part");
             verdict
         })
     });
-    let conclusion = runner.run(trials, Some(1));
-    if !keep {
-        // The outer half does this, too, unless it has died.
-        let _ = std::fs::remove_dir_all(&folder);
+    let jobs = arguments.jobs.map_or(if rights == Rights::Root { JOBS_OF_ROOT } else { 1 }, usize::from);
+    let conclusion = arguments.runner.run(trials, Some(jobs));
+    if arguments.keep {
+        println!("files are in {}", folder.path().display());
     }
-    let outcomes: Vec<Outcome> = outcomes.try_iter().collect();
-    let images: usize = outcomes.iter().map(|outcome| outcome.accepted).sum();
-    let faults: u64 = outcomes.iter().flat_map(|outcome| &outcome.faults).map(|(_, count)| count).sum();
+    let summaries: Vec<Summary> = summaries.try_iter().collect();
+    let images: u64 = summaries.iter().map(|summary| summary.images).sum();
+    let faults: u64 = summaries.iter().map(|summary| summary.faults).sum();
     println!("{images} images under {faults} faults; seed {seed}, {shape}");
-    if !runner.short && outcomes.len() == PARTS.len() {
+    if !arguments.runner.short && summaries.len() == PARTS.len() {
         ensure(images >= IMAGES_MIN_FULL, || format!("too few images: at least {IMAGES_MIN_FULL} are required"))?;
     }
     Ok(strict_exit_code(&conclusion))
-}
-
-fn run_part(case: &mut Case, run: Run, is_kept: bool) -> Result<Completion, Problem> {
-    case.check_interrupt()?;
-    std::fs::create_dir_all(&case.folder).map_err(problem("cannot make the folder of a part"))?;
-    let start = Instant::now();
-    // A cluster panics at its end if a node has logged an unexpected discard.
-    let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run(case))).unwrap_or_else(|panic| {
-        Err(Problem(panic.downcast::<String>().map_or("panicked, see above".into(), |text| *text)))
-    });
-    println!("{} s", start.elapsed().as_secs());
-    let verdict = report::judge(&case.outcome);
-    case.check_interrupt()?;
-    if ended.is_err() {
-        for cluster in std::fs::read_dir(&case.folder).into_iter().flatten().flatten() {
-            show_logs(&cluster.path(), LOG_TAIL_LINES);
-        }
-    }
-    // The next part needs the space. Files that cannot be removed now are removed with the folder of the run.
-    if !is_kept {
-        let _ = std::fs::remove_dir_all(&case.folder);
-    }
-    ended.and(verdict)
 }

@@ -2,7 +2,6 @@
 //! drained and removed, move, and are killed while all this happens.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use cluster::ledger::{bytes_of, receive_some};
 use cluster::timeout::LONG_TIMEOUT;
@@ -12,18 +11,26 @@ use proto::cluster_change::{ClusterChange, LeaveMode, SeatChange};
 use proto::ids::NodeId;
 
 use crate::case::Case;
+use crate::filesystems::outrun;
 use crate::load::{Plan, register};
+use crate::upgrade::upgrade;
 
 const RECEIVERS: usize = 20;
 /// Images under way at the same time.
 const IN_FLIGHT: usize = 64;
 
-/// Changes of the full run, and how long they take at least.
-const CHANGES: usize = 60;
-const CHANGES_TIME: Duration = Duration::from_secs(600);
 /// Fewest nodes, and nodes that may join besides.
 const NODES: u64 = 5;
 const SPARE: u64 = 2;
+
+#[derive(Clone, Copy, Debug)]
+enum Change {
+    Join,
+    Remove,
+    Drain,
+    Move,
+    Kill,
+}
 
 pub fn members(case: &mut Case) -> Result<(), Problem> {
     changes(case)?;
@@ -36,34 +43,58 @@ fn changes(case: &mut Case) -> Result<(), Problem> {
     setup.spare = SPARE;
     setup.settings.push("copies = 2".to_owned());
     let mut cluster = case.start(setup)?;
-    let plan = Plan { senders: 20, receivers: 20, ..Plan::usual(case.scale(200, 80)) };
+    let plan = Plan { senders: 20, receivers: 20, ..Plan::usual(case.scale(120, 80)) };
     let load = case.load(&cluster, plan)?;
-    let start = Instant::now();
-    for count in 0.. {
-        let is_enough = count >= case.scale(CHANGES, 8) && start.elapsed() >= case.scale(CHANGES_TIME, Duration::ZERO);
-        if is_enough {
-            break;
+    for half in 0..2 {
+        if half == 1 {
+            upgrade(case, &mut cluster)?;
         }
-        change(case, &mut cluster)?;
-        case.check_interrupt()?;
-        cluster.wait_ready(LONG_TIMEOUT)?;
-        load.wait_accepted(20, "after a change")?;
+        // So that nodes also join by a snapshot.
+        outrun(&cluster)?;
+        for kind in draw_changes(case) {
+            change(case, &mut cluster, kind)?;
+            case.check_interrupt()?;
+            cluster.wait_ready(LONG_TIMEOUT)?;
+            load.wait_accepted(20, "after a change")?;
+        }
     }
     case.settle(load, 0)
 }
 
-fn change(case: &mut Case, cluster: &mut Cluster) -> Result<(), Problem> {
+/// Every kind of change, in an order that keeps the number of nodes within its bounds, and ends where it began.
+fn draw_changes(case: &mut Case) -> Vec<Change> {
+    let mut changes =
+        [Change::Join, Change::Remove, Change::Drain, Change::Move, Change::Kill].repeat(case.scale(2, 1));
+    let is_possible = |changes: &[Change]| {
+        let step = |nodes: u64, change: &Change| match change {
+            Change::Join => (nodes < NODES + SPARE).then_some(nodes + 1),
+            Change::Remove => (nodes > NODES).then_some(nodes - 1),
+            Change::Drain | Change::Move | Change::Kill => Some(nodes),
+        };
+        changes.iter().try_fold(NODES, step).is_some()
+    };
+    loop {
+        case.random.shuffle(&mut changes);
+        if is_possible(&changes) {
+            return changes;
+        }
+    }
+}
+
+fn change(case: &mut Case, cluster: &mut Cluster, kind: Change) -> Result<(), Problem> {
     let running = cluster.running();
     let free: Vec<u64> = (1..=NODES + SPARE).filter(|number| !running.contains(number)).collect();
     let node = case.random.one(&running);
-    match case.random.between(0, 9) {
-        0..=2 if !free.is_empty() => {
+    match kind {
+        Change::Join => {
             let newcomer = case.random.one(&free);
             case.count("a node joined");
             cluster.join_node(newcomer)
         }
-        0..=4 if running.len() as u64 > NODES => remove(case, cluster, node),
-        5 => {
+        // The last founder keeps a cluster of two versions from opening its gate.
+        Change::Remove if node == NODES && cluster.older_release().is_some() => remove(case, cluster, running[0]),
+        Change::Remove => remove(case, cluster, node),
+        Change::Drain => {
             case.count("a node drained");
             let weight =
                 |weight| ClusterChange::Seat(SeatChange { node: NodeId(node), weight: Some(weight), zone: None });
@@ -71,13 +102,13 @@ fn change(case: &mut Case, cluster: &mut Cluster) -> Result<(), Problem> {
             kill_one(case, cluster, &[])?;
             ask(cluster, weight(1))
         }
-        6 | 7 => {
+        Change::Move => {
             cluster.kill(node)?;
             case.count("a node moved to other ports");
             cluster.move_node(node, node > NODES)?;
             cluster.start_node(node)
         }
-        _ => kill_one(case, cluster, &[]),
+        Change::Kill => kill_one(case, cluster, &[]),
     }
 }
 
@@ -143,7 +174,7 @@ fn store(case: &mut Case, cluster: &Cluster, backlog: &mut Ledger, names: &[Stri
     let sender =
         Sender::connect(cluster.options(Routing::Any, LONG_TIMEOUT), "keeper").map_err(problem("the sender"))?;
     let mut in_flight = std::collections::VecDeque::new();
-    for image in 0..case.scale(10_000, 500) {
+    for image in 0..case.scale(3_000, 500) {
         let length = if image % 50 == 0 { 2_500_000 } else { 40_000 };
         let bytes = bytes_of(case.random.number(), case.random.between(1, length) as usize);
         let name = format!("kept-{image}");

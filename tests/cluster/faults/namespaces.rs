@@ -1,4 +1,4 @@
-//! Separate namespaces for the run, so that others see nothing of it and nothing outlives it.
+//! Separate namespaces for each part of the run, so that others see nothing of it and nothing outlives it.
 //!
 //! ```text
 //! this program -> unshare (network, mount, process namespaces; as an ordinary user a user namespace too) -> this program
@@ -7,9 +7,11 @@
 //! The inner one is process 1 of its process namespace: when it ends, for whatever reason, the kernel kills every process
 //! that it started, and then removes the networks, mounts and loop devices. The outer one owns the folder for all files and
 //! removes it at the end. They are connected by a pipe: when the outer one is told to end or dies, the inner one sees the
-//! end of its input, lets the current part clean up, and ends.
+//! end of its input, lets its part clean up, and ends.
 
+use std::fs::File;
 use std::io::{self, Read};
+use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -39,9 +41,8 @@ pub fn rights() -> (Rights, String) {
     }
 }
 
-/// The outer half: runs this program inside with the arguments `inner`, and ends it when told to.
-pub fn run_inside(rights: Rights, inner: &[String]) -> Result<ExitStatus, Problem> {
-    let stop = stop_flag()?;
+/// The outer half: runs this program inside with the arguments `inner`, and ends it once `stop` is set.
+pub fn run_inside(rights: Rights, inner: &[String], output: &Path, stop: &AtomicBool) -> Result<ExitStatus, Problem> {
     let own = std::env::current_exe().map_err(problem("cannot find the own executable"))?;
     let mut command = match rights {
         Rights::None => Command::new(own),
@@ -51,6 +52,8 @@ pub fn run_inside(rights: Rights, inner: &[String]) -> Result<ExitStatus, Proble
             command
         }
     };
+    let file = File::create(output).map_err(problem(output.display()))?;
+    command.stdout(file.try_clone().map_err(problem(output.display()))?).stderr(file);
     let mut child = command.args(inner).stdin(Stdio::piped()).spawn().map_err(problem("cannot start the run"))?;
     let input = child.stdin.take();
     let mut has_ended = || !matches!(child.try_wait(), Ok(None));
@@ -82,7 +85,8 @@ pub fn arrive(rights: Rights) -> Result<Arc<AtomicBool>, Problem> {
     Ok(stop)
 }
 
-fn stop_flag() -> Result<Arc<AtomicBool>, Problem> {
+/// A flag that SIGINT and SIGTERM set.
+pub fn stop_flag() -> Result<Arc<AtomicBool>, Problem> {
     let stop = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {
         signal_hook::flag::register(signal, stop.clone()).map_err(problem(format!("signal {signal}")))?;

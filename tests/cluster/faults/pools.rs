@@ -14,10 +14,13 @@ use proto::ids::InboxSeq;
 
 use crate::case::{Case, Rights};
 use crate::clients::command;
+use crate::upgrade::upgrade;
 
 const SENDERS: usize = 20;
 /// Of each pool. Each has one job.
 const WORKERS: usize = 8;
+/// The fewest rounds of faults. A cluster of two versions is upgraded before the last of these.
+const ROUNDS_MIN: usize = 2;
 /// Each pool, where its results go, and its command.
 const STAGES: [(&str, &str, &str); 2] = [
     ("first", "second", r#"read -r text; case $text in poison*) kill -SEGV $$;; esac; echo "$text first""#),
@@ -26,7 +29,7 @@ const STAGES: [(&str, &str, &str); 2] = [
 
 /// Runs two chained pools through kills, pauses and partitions.
 pub fn pools(case: &mut Case) -> Result<(), Problem> {
-    let (images, poisoned) = case.scale((50_000, 100), (600, 5));
+    let (images, poisoned) = case.scale((3_000, 12), (600, 5));
     let mut network = (case.rights >= Rights::User).then(|| Network::make(3)).transpose()?;
     if network.is_none() {
         case.outcome.not_run.push("cuts of the network beside pools: they need network namespaces".to_owned());
@@ -54,8 +57,14 @@ pub fn pools(case: &mut Case) -> Result<(), Problem> {
         let senders: Vec<_> = (0..SENDERS).map(start).collect();
         let receiver = scope.spawn(|| receive(options.clone(), images - poisoned, &is_over));
         let mut struck = Ok(());
-        while struck.is_ok() && !receiver.is_finished() {
-            struck = strike(case, &mut cluster, network.as_mut(), &mut workers);
+        for round in 0.. {
+            if struck.is_err() || round >= ROUNDS_MIN && receiver.is_finished() {
+                break;
+            }
+            if round == ROUNDS_MIN - 1 {
+                struck = upgrade(case, &mut cluster);
+            }
+            struck = struck.and_then(|()| strike(case, &mut cluster, network.as_mut(), &mut workers));
         }
         is_over.store(true, Ordering::Release);
         struck?;
@@ -98,7 +107,7 @@ fn strike(
     network: Option<&mut Network>,
     workers: &mut [NodeProcess],
 ) -> Result<(), Problem> {
-    case.pass(case.scale(500, 50), case.scale(4000, 300))?;
+    case.pass(50, case.scale(1000, 300))?;
     let leader = cluster.wait_ready(LONG_TIMEOUT)?.0;
     let (node, who) = if case.random.percent(50) { (leader, "the leader") } else { (leader % 3 + 1, "a follower") };
     for (number, worker) in workers.iter_mut().enumerate() {

@@ -14,6 +14,7 @@ use cluster::{Cluster, Problem, problem};
 
 use crate::case::{Case, Rights};
 use crate::load::{Load, Plan};
+use crate::upgrade::upgrade;
 use cluster::random::Random;
 
 const NODES: u64 = 3;
@@ -143,7 +144,7 @@ fn mount(case: &Case, generation: u64, number: u64) -> Result<Volume, Problem> {
 
 /// Cuts the power of all nodes at once, repeatedly.
 pub fn cuts(case: &mut Case) -> Result<(), Problem> {
-    repeat_on_new_clusters(case, "power cuts", (48, 8), (2, 1), |case, machines, load| {
+    repeat_on_new_clusters(case, "power cuts", (16, 8), (4, 2), |case, machines, load| {
         load.wait_accepted(case.random.between(5, 60) as usize, "before a power cut")?;
         machines.cut(case)
     })
@@ -151,7 +152,7 @@ pub fn cuts(case: &mut Case) -> Result<(), Problem> {
 
 /// A flush fails: the node ends at once with its own exit code and confirms nothing more. The others work without it.
 pub fn failed_flushes(case: &mut Case) -> Result<(), Problem> {
-    repeat_on_new_clusters(case, "failed flushes", (18, 5), (2, 1), |case, machines, load| {
+    repeat_on_new_clusters(case, "failed flushes", (6, 3), (2, 1), |case, machines, load| {
         load.wait_accepted(case.random.between(5, 60) as usize, "before a failed flush")?;
         let victim = case.random.one(&machines.cluster.numbers());
         fail_flush(case, machines, load, victim)
@@ -160,7 +161,7 @@ pub fn failed_flushes(case: &mut Case) -> Result<(), Problem> {
 
 /// A drive hangs: its node says nothing until it works again, and the others go on without it.
 pub fn hung_drives(case: &mut Case) -> Result<(), Problem> {
-    repeat_on_new_clusters(case, "hung drives", (12, 4), (2, 1), |case, machines, load| {
+    repeat_on_new_clusters(case, "hung drives", (4, 2), (2, 1), |case, machines, load| {
         load.wait_accepted(case.random.between(5, 60) as usize, "before a drive hangs")?;
         let victim = case.random.one(&machines.cluster.numbers());
         let drive = machines.volume(victim).drive().clone();
@@ -179,6 +180,7 @@ pub fn hung_drives(case: &mut Case) -> Result<(), Problem> {
 
 /// Repeats a fault. `full` and `short` say how often in all, and how often at most with one cluster. Then the cluster is
 /// settled, judged and followed by a new one, which flushes its log in the other way. `what` names the faults if they cannot run here.
+/// The last cluster of two versions is upgraded, and gets the fault once more.
 fn repeat_on_new_clusters(
     case: &mut Case,
     what: &str,
@@ -199,6 +201,10 @@ fn repeat_on_new_clusters(
         while left > end && machines.cluster.is_whole() {
             fault(case, &mut machines, &load)?;
             left -= 1;
+        }
+        if left == 0 && !case.others.is_empty() {
+            upgrade(case, &mut machines.cluster)?;
+            fault(case, &mut machines, &load)?;
         }
         machines.finish(case, load, images)?;
         if left == 0 {

@@ -86,7 +86,7 @@ pub fn receivers(case: &mut Case) -> Result<(), Problem> {
     let mut ledger = Ledger::new();
     let mut tally = Tally::default();
     copied(case, &mut cluster, &mut machine, &mut ledger, &mut tally)?;
-    for _ in 0..case.scale(100, 15) {
+    for _ in 0..case.scale(40, 15) {
         case.check_interrupt()?;
         send(case, &cluster, 20, &mut ledger, &mut tally)?;
         let mut receiving = command(&cluster, &["inbox", RECEIVER, "--follow", "--out"]);

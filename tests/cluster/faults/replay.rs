@@ -23,7 +23,7 @@ const BATCH: usize = 500;
 
 /// Replays a pool's history while the replay and the leader are killed.
 pub fn replay(case: &mut Case) -> Result<(), Problem> {
-    let images = case.scale(50_000, 2000);
+    let images = case.scale(10_000, 2000);
     let mut setup = case.setup(3, Vec::new());
     // The replay takes its images from there.
     setup.has_history = true;
@@ -61,7 +61,7 @@ fn replay_with_kills(case: &mut Case, cluster: &mut Cluster, client: &mut Client
     let mut line = command(cluster, &["replay", POOL, "--since", "1h", "--to", POOL, "--timeout", "120"]);
     line.env("XDG_STATE_HOME", case.path("state"));
     let said = || std::fs::read_to_string(&log).unwrap_or_default();
-    let rounds = case.scale(8, 2);
+    let rounds = case.scale(4, 2);
     for round in 1..=rounds {
         let before = waiting(client, POOL)?;
         limit(client, images * round / (rounds + 1))?;

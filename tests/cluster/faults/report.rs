@@ -1,14 +1,13 @@
 //! Prints what was tried, and the results.
 
 use cluster::ledger::LedgerFindings;
-use cluster::runner::Completion;
 use cluster::{Problem, ensure};
 
 use crate::case::Outcome;
 
-/// Prints what a part did, and judges it. If some of its faults could not run, it counts as ignored.
-pub fn judge(outcome: &Outcome) -> Result<Completion, Problem> {
-    let Outcome { faults, seen, accepted, findings, unsettled, notes, not_run } = outcome;
+/// Prints what a part did, and judges it.
+pub fn judge(outcome: &Outcome) -> Result<(), Problem> {
+    let Outcome { faults, seen, accepted, findings, unsettled, notes, not_run, faults_at_upgrade } = outcome;
     for (fault, count) in faults {
         println!("  {count:>5} x {fault}");
     }
@@ -21,6 +20,10 @@ pub fn judge(outcome: &Outcome) -> Result<Completion, Problem> {
     for note in notes {
         println!("  {note}");
     }
+    let faults_after_upgrade = faults_at_upgrade.map(|before| outcome.fault_count() - before);
+    if let Some(count) = faults_after_upgrade {
+        println!("  {count} faults came after the last upgrade");
+    }
     for text in unsettled.iter().take(5) {
         println!("  NOT ACCEPTED: {text}");
     }
@@ -32,7 +35,7 @@ pub fn judge(outcome: &Outcome) -> Result<Completion, Problem> {
     }
     ensure(findings.wrong() == 0, || counts(findings))?;
     ensure(unsettled.is_empty(), || format!("{} images were not accepted in spite of a majority", unsettled.len()))?;
-    Ok(if not_run.is_empty() { Completion::Completed } else { Completion::ignored() })
+    ensure(faults_after_upgrade != Some(0), || "no fault came after the upgrade".to_owned())
 }
 
 fn counts(findings: &LedgerFindings) -> String {

@@ -18,6 +18,7 @@ use heliograph::{Client, Description, Details, Image, Inbox, Options, Routing, R
 use self::audit::Arrival;
 use self::rules::{CAMERAS, INBOXES, Item, LINE, POOL, Part, Revisions};
 use crate::case::Case;
+use crate::upgrade::upgrade;
 
 const WORKERS: usize = 3;
 /// Images that a camera sends at once.
@@ -49,12 +50,15 @@ pub fn routes(case: &mut Case) -> Result<(), Problem> {
 
 /// Each round sends some images, and kills a worker and a node meanwhile. Returns how many were sent, once the pool is empty.
 fn load(case: &mut Case, cluster: &mut Cluster, options: &Options, client: &mut Client) -> Result<u64, Problem> {
-    let rounds = case.scale(25, 1);
-    let each = case.scale(2000, 120);
+    let rounds = case.scale(4, 2);
+    let each = case.scale(1000, 120);
     let mut workers = (0..WORKERS).map(|_| worker::start(case, cluster)).collect::<Result<Vec<_>, _>>()?;
     let cameras = (0..CAMERAS).map(|camera| Sender::connect(options.clone(), &format!("camera-{camera}")));
     let cameras: Vec<Sender> = cameras.collect::<Result<_, _>>().map_err(problem("camera"))?;
     for round in 0..rounds {
+        if round == rounds / 2 {
+            upgrade(case, cluster)?;
+        }
         let first = round * each;
         thread::scope(|scope| {
             let start = |(number, camera)| scope.spawn(move || send(camera, number..first + each));

@@ -8,6 +8,7 @@
 //!
 //! Each image must reach all three ends once and intact, and the archive and the mirror in its camera's order. Once the pipeline has
 //! caught up after a fault, no image may take longer than `STALL_MAX`, and status must not report a stall.
+//! The `Pipeline` of the usual load runs beside it.
 
 mod traffic;
 
@@ -22,20 +23,20 @@ use self::traffic::{CAMERAS, POOL, RESULTS, ROUTE, Traffic};
 use crate::case::{Case, Rights};
 use crate::clients::command;
 use crate::health::health_issues;
-use crate::load::register;
+use crate::load::{register, start_pipeline};
 
 const CORES: [u16; 3] = [2, 8, 32];
 const NODES: u64 = CORES.len() as u64;
 const WORKERS: usize = 2;
 const LINK: &str = "east";
-/// How long the full form goes on with faults.
-const FULL_TIME: Duration = Duration::from_secs(600);
 /// The longest that an image may take without a fault, in the full form and in the short one, which shares its machine with other tests.
 const STALL_MAX: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(60));
 /// How long a camera rests between its bursts, in both forms.
 const GAP: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3));
-/// The least length of a quiet phase, in the full form and in the short one.
-const QUIET: (Duration, Duration) = (Duration::from_secs(16), Duration::from_secs(2));
+/// The least length of a quiet phase.
+const QUIET: Duration = Duration::from_secs(2);
+/// That of the full form's last one, in which the status would report whatever any fault has left stuck.
+const LAST_QUIET: Duration = Duration::from_secs(16);
 /// The health issue which says that images do not get through. A busy machine causes others for a moment, such as `down` or `link_fails`.
 const STALLED: &str = "stalled";
 
@@ -55,20 +56,17 @@ enum Fault {
 pub fn unequal(case: &mut Case) -> Result<(), Problem> {
     let mut fixture = Fixture::start(case)?;
     let traffic = Traffic::start(&fixture.near, &fixture.far, case.scale(GAP.0, GAP.1), &mut case.random);
-    let started = Instant::now();
-    let mut slowest = fixture.watch_quiet_phase(case, &traffic, "the start")?;
+    let pipeline = start_pipeline(&fixture.near, &case.interrupt, &mut case.random)?;
+    let mut slowest = fixture.watch_quiet_phase(case, &traffic, QUIET, "the start")?;
     let mut faults = fixture.draw_faults(case);
     while let Some(fault) = faults.pop() {
         fixture.strike(case, fault)?;
-        slowest = slowest.max(fixture.watch_quiet_phase(case, &traffic, &format!("{fault:?}"))?);
-        if case.is_full && started.elapsed() > FULL_TIME {
-            break;
-        }
-        if case.is_full && faults.is_empty() {
-            faults = fixture.draw_faults(case);
-        }
+        let length = if case.is_full && faults.is_empty() { LAST_QUIET } else { QUIET };
+        slowest = slowest.max(fixture.watch_quiet_phase(case, &traffic, length, &format!("{fault:?}"))?);
+        pipeline.check()?;
     }
     traffic.finish(&mut case.outcome)?;
+    case.outcome.add_pipeline(pipeline.finish(fixture.near.options(Routing::Any, LONG_TIMEOUT))?);
     case.outcome.notes.push(format!("longest wait of an image in a quiet phase: {} ms", slowest.as_millis()));
     fixture.check_alive(case)
 }
@@ -141,12 +139,13 @@ impl Fixture {
         NodeProcess::start(&mut work, &case.path("workers.log")).map_err(problem("helio work"))
     }
 
-    /// Every fault once, in a drawn order. The short form has a kill and one other fault.
+    /// Every kind of fault once, and each node at least once, in a drawn order. The short form has a kill and one other
+    /// fault.
     fn draw_faults(&self, case: &mut Case) -> Vec<Fault> {
         let mut faults = vec![Fault::KillAll, Fault::KillWorker, Fault::KillLinkedNode, Fault::CutLink];
-        for node in 1..=NODES {
-            faults.extend([Fault::Kill(node), Fault::Stop(node), Fault::Pause(node), Fault::CutOff(node)]);
-        }
+        let mut nodes = Vec::from_iter((1..=NODES).chain([case.random.between(1, NODES)]));
+        case.random.shuffle(&mut nodes);
+        faults.extend([Fault::Kill(nodes[0]), Fault::Stop(nodes[1]), Fault::Pause(nodes[2]), Fault::CutOff(nodes[3])]);
         faults.retain(|fault| self.network.is_some() || !matches!(fault, Fault::CutOff(_) | Fault::CutLink));
         case.random.shuffle(&mut faults);
         if !case.is_full {
@@ -223,10 +222,16 @@ impl Fixture {
     }
 
     /// Waits until the pipeline has caught up, and then watches it without faults. Returns the longest wait of an image.
-    fn watch_quiet_phase(&mut self, case: &mut Case, traffic: &Traffic, after: &str) -> Result<Duration, Problem> {
+    fn watch_quiet_phase(
+        &mut self,
+        case: &mut Case,
+        traffic: &Traffic,
+        length: Duration,
+        after: &str,
+    ) -> Result<Duration, Problem> {
         self.catch_up(case, traffic).map_err(problem(format!("after {after}")))?;
         let began = Instant::now();
-        let end = began + case.scale(QUIET.0, QUIET.1);
+        let end = began + length;
         let mut slowest = Duration::ZERO;
         let mut asked = began;
         loop {

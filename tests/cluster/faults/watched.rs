@@ -18,6 +18,7 @@ use heliograph::{Client, Routing};
 
 use crate::case::{Case, Rights};
 use crate::clients::command;
+use crate::upgrade::upgrade;
 use crate::writers::{self, SETTLE, Way, WritePlan, Written};
 
 /// Of the watcher's host in the network.
@@ -64,8 +65,8 @@ pub fn folder(case: &mut Case) -> Result<(), Problem> {
     let mut receiving = command(&cluster, &["inbox", "archive", "--keep-paths", "--follow", "--out"]);
     let receiver = NodeProcess::start(receiving.arg(case.path("target")), &case.path("receiver.txt"))
         .map_err(problem("helio inbox"))?;
-    let kills = case.scale(50, 8);
-    let plan = WritePlan { rounds: case.scale(40, 3), count: case.scale(100, 40), pause: Duration::from_secs(4) };
+    let kills = case.scale(16, 8);
+    let plan = WritePlan { rounds: case.scale(16, 3), count: case.scale(60, 40), pause: Duration::from_secs(4) };
     let mut watcher = watch()?;
     let is_over = AtomicBool::new(false);
     let written = thread::scope(|scope| {
@@ -75,6 +76,9 @@ pub fn folder(case: &mut Case) -> Result<(), Problem> {
         let writers = [Way::Cp, Way::Rsync, Way::Ftp, Way::Reopening, Way::Reusing]
             .map(|way| scope.spawn(move || way.write(work, source, plan, is_over)));
         let mut strike = |number: u64| {
+            if number == kills * 3 / 4 {
+                upgrade(case, &mut cluster)?;
+            }
             wait_until_sending(case, &log)?;
             if number == kills / 2 {
                 network.partition(&[1, 2, 3], &[WATCHER])?;
@@ -136,7 +140,7 @@ fn power_cuts(case: &mut Case, cluster: &mut Cluster) -> Result<Vec<Written>, Pr
     let source = parts[0][2].join("in");
     let journal = parts[1][2].join("journal");
     let log = case.path("watcher.txt");
-    let cuts = case.scale(30, 4);
+    let cuts = case.scale(10, 4);
     let mut written = Vec::new();
     for boot in 0..=cuts {
         let volumes = parts

@@ -314,6 +314,16 @@ impl Cluster {
         command
     }
 
+    /// The release that the cluster was founded with, until `stop_mixing`.
+    pub fn older_release(&self) -> Option<&Release> {
+        self.setup.others.first()
+    }
+
+    /// From now on, every node starts with today's program.
+    pub fn stop_mixing(&mut self) {
+        self.setup.others.clear();
+    }
+
     /// The oldest version that can open the data directories of all nodes, according to their identity files.
     fn min_version(&self) -> Version {
         let min_versions = (1..=self.setup.nodes + self.setup.spare).filter_map(|number| {
