@@ -19,6 +19,7 @@ from world import World  # noqa: E402
 MISTAKES = 12
 TRAVELS = 4
 PAUSES = (0, 0.1, 0.3, 0.5, 0.8)
+HAS_TRACKING = os.environ.get("TRACKING") != "off"
 
 
 def enter(helio, work, logs):
@@ -36,14 +37,20 @@ def enter(helio, work, logs):
 
 def play(seed, world, draw, count):
     started = time.monotonic()
+    if HAS_TRACKING:
+        world.tracking.rehearse(world.cluster(), Random(f"{seed} tracking"))
     world.rehearse(Random(f"{seed} rehearsal"))
     for number, step in enumerate(draw(world, Random(f"{seed} steps"), count), 1):
         print(f"  {number:2}. {step.__name__.replace('_', ' ')} (at {time.monotonic() - started:.1f} s)")
+        if HAS_TRACKING:
+            world.tracking.step(world.cluster(), Random(f"{seed} tracking {number}"))
         # A generator for each step, so that what timing changes in one step does not change the draws of the next.
         random = Random(f"{seed} step {number}")
         seconds = random.choice(PAUSES)
         step(world, random)
         pause(seconds)
+    if HAS_TRACKING:
+        print(world.tracking.finish(world.cluster(), Random(f"{seed} end of tracking")))
     world.finish()
     # A seed also fails if a program cannot parse its command line, or a node logs an unexpected discard.
     check_command_lines()

@@ -80,6 +80,7 @@ def throw_the_trial_away(world, random):
     """Deletes the cluster and what it delivered. Images that were nowhere else are the person's loss; all others must last."""
     cluster = world.cluster()
     world.check()
+    world.tracking.leave()
     cluster.discard()
     del world.clusters[world.port]
     # What a remaining cluster has delivered must stay, since a watcher may rely on that cluster's receipts.

@@ -4,7 +4,8 @@ The clusters have the shape in tests/shape, or in HELIO_SHAPE. A seed with time 
 MODULES names another folder with `python` and `typescript`.
 
 The test must find the known faults of commit 981ba18. To check that, name its program in HELIO and its directory `net`
-in MODULES, set HELIO_SHAPE='cores=1 keys=off drives=1 nodes=1', and add `--time-travel none`. These seeds find them:
+in MODULES, set HELIO_SHAPE='cores=1 keys=off drives=1 nodes=1', and add `--time-travel none`. That program has no ordered
+pools, so set TRACKING=off, too. These seeds find them:
 
     68, 76    the watcher removes files that only a trial cluster got
     48, 62    the watcher removes the file of a stalled writer behind a share
@@ -83,6 +84,7 @@ def play(helio, work, seed, time_travel):
     command = [*ISOLATED, sys.executable, "-Bu", HERE / "seed.py", "travel" if travels else "plain", str(seed), helio, work, logs]
     # No key, proxy or credential of the caller reaches the programs.
     environment = {"PATH": os.environ["PATH"], "LANG": "C.UTF-8", "HELIO_SHAPE": str(shape), "HELIO_SLOWDOWN": str(SLOWDOWN)}
+    environment["TRACKING"] = os.environ.get("TRACKING", "on")
     with open(logs / "steps", "a") as steps:
         print(f"seed {seed}{' with time travel' if travels else ''} ({shape})", file=steps, flush=True)
         with subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=steps, stderr=steps) as process:

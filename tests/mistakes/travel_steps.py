@@ -87,6 +87,7 @@ def back_up_the_cluster(world, random):
         world.scan(random.randint(0, 3))
         # Whatever waits now is in the backup, or reaches its target before.
         world.backups["cluster"].append(copy_nodes(cluster, random, cluster.numbers, world.waiting()))
+        world.tracking.on_backup(world.backups["cluster"][-1])
 
 
 def restore_the_cluster(world, random):
@@ -105,6 +106,7 @@ def restore_the_cluster(world, random):
             pause(0.7)
         cluster.stop(cluster.numbers, random.choice([signal.SIGTERM, signal.SIGKILL]))
         pause(LAST_REMOVAL_SECONDS)
+        world.tracking.on_restore(backup)
         backup.restore(tool)
         world.images.undone.update(world.images.missing(world.unsent() | world.delivered()))
         world.images.undone -= backup.images
@@ -163,6 +165,7 @@ def start_with_an_outdated_directory(world, random):
     data, *drives = cluster.directories(number)
     directory = random.choice([data, *drives, *drives])
     compared = drives if directory == data else [directory]
+    world.tracking.drain()
     with consumers_stopped(world, random):
         # Without senders, a node that does start accepts nothing that putting its directory back would undo.
         stop(world.senders[0], random)
@@ -194,6 +197,7 @@ def start_with_an_outdated_directory(world, random):
 def start_without_a_chunk_file(world, random):
     cluster = world.cluster()
     number = random.choice(cluster.numbers)
+    world.tracking.drain()
     with consumers_stopped(world, random):
         world.scan(6, 20_000)
         cluster.stop([number])

@@ -115,6 +115,7 @@ def start_on_empty_volumes(world: TravelWorld, random: Random) -> None:
     """One or two nodes get empty volumes, and the former ones turn up afterwards."""
     cluster = world.cluster()
     numbers = random.sample(cluster.numbers, 2 if SHAPE.nodes > 3 else random.choice([1, 1, 2]))
+    world.tracking.drain()
     for program in world.programs:
         stop(program, random)
     world.scan(6)

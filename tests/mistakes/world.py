@@ -1,6 +1,8 @@
 """The installation that a seed draws, and the check that it has lost no image.
 
     sources -> senders -> inbox "first" -> [worker -> inbox "second" ->] receiver -> targets
+
+Beside that runs the line of tracking.py, which has an audit of its own.
 """
 
 import time
@@ -11,6 +13,7 @@ from folders import contents, hidden_contents
 from images import Images
 from processes import Failure, pause, wait_for
 from programs import REMOVE_AFTER_SECONDS, Downloader, Inbox, Module, Uploader, Watcher, Work
+from tracking import Tracking
 
 PORTS = (7000, 7010)
 FAILED_STARTS_MAX = 20
@@ -27,6 +30,7 @@ class World:
         self.unmounted = []
         self.clusters = {}  # By port.
         self.port = PORTS[0]
+        self.tracking = Tracking()
 
     def draw_senders(self, random):
         kind = random.choices(["local", "share", "rclone", "scripts"], [3, 3, 2, 1])[0]
