@@ -34,7 +34,7 @@ pub enum Rights {
 pub struct Case {
     /// Its name.
     pub name: &'static str,
-    /// Whether this is the full form. The short one has fewer of each fault, for runs in many shapes or of two versions.
+    /// Whether this is the full form. The short one has fewer faults, for runs in many shapes or of two versions.
     pub is_full: bool,
     /// What it may do to the machine.
     pub rights: Rights,

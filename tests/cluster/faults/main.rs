@@ -3,13 +3,13 @@
 //! ```text
 //! cargo test --profile checked --workspace --test faults -- --full            every fault, at least 20,000 images
 //! cargo test --profile checked --workspace --test faults -- --only members    one part of that
-//! cargo test --profile checked --workspace --test faults -- --short           fewer of each, for many shapes or two versions
+//! cargo test --profile checked --workspace --test faults -- --short           fewer, for many shapes or two versions
 //! ```
 //!
 //! As root everything runs. For an ordinary user, faults that need root are reported as "not run" with the reason. `--seed`
-//! repeats the choices of a run (not the timing of the machine), and `--keep` keeps the files. With `--other PROGRAM` each
-//! cluster has nodes of two versions, and many parts upgrade theirs amid the faults. Exit code 0 only if nothing was lost,
-//! doubled, changed, reordered or given up.
+//! repeats the choices of a run (not the timing of the machine), and `--keep` keeps the files. With `--other PROGRAM`
+//! each cluster has nodes of two versions, and many parts upgrade theirs amid the faults. Exit code 0 only if nothing
+//! was lost, doubled, changed, reordered or given up.
 //!
 //! Parts mostly wait, so several run at once, each in a process and in namespaces of its own.
 //!
@@ -73,8 +73,9 @@ struct Arguments {
     /// Repeats the choices of the run that printed this seed.
     #[arg(long)]
     seed: Option<u64>,
-    /// One or two nodes of each cluster, as its part draws, run this program `helio` of an older version at every other start.
-    /// The last node always runs it, until the part upgrades the cluster. Of several programs, each part draws one.
+    /// One or two nodes of each cluster, as its part draws, run this program `helio` of an older version at every
+    /// other start. The last node always runs it, until the part upgrades the cluster. Of several programs, each part
+    /// draws one.
     #[arg(long, value_name = "PROGRAM")]
     other: Vec<PathBuf>,
     /// Parts that run at the same time [default: 3; 1 for an ordinary user]

@@ -10,8 +10,8 @@ use proto::versions::Version;
 use crate::HELIO;
 use crate::case::Case;
 
-/// Upgrades a cluster of two versions, whose nodes all run. Parts call it amid their faults, and go on with the same load.
-/// It leaves any other cluster alone.
+/// Upgrades a cluster of two versions, whose nodes all run. Parts call it amid their faults, and go on with the same
+/// load. It leaves any other cluster alone.
 pub fn upgrade(case: &mut Case, cluster: &mut Cluster) -> Result<(), Problem> {
     let Some(older) = cluster.older_release().map(|release| release.protocol) else { return Ok(()) };
     wait_enabled(cluster, older).map_err(problem("before the upgrade"))?;

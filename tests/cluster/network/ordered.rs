@@ -34,8 +34,8 @@ pub fn satellite(context: &ScenarioContext) -> Result<String, Problem> {
     finish(pipeline, &mut nodes, &near)
 }
 
-/// Two sites each have a camera, a worker and a receiver behind a lossy line. Each line is cut in turn, so that keys and
-/// the inbox go to the other site while their former owners live. Then its connections are reset.
+/// Two sites each have a camera, a worker and a receiver behind a lossy line. Each line is cut in turn, so that keys
+/// and the inbox go to the other site while their former owners live. Then its connections are reset.
 pub fn cuts(context: &ScenarioContext) -> Result<String, Problem> {
     let site = Site::first()?;
     let mut nodes = Nodes::form(context, &site, "east")?;

@@ -4,7 +4,7 @@
 //! cameras --bursts, in bundles--> ordered pool --> workers --outputs, results--> inbox --> a receiver, and its standby
 //! ```
 //!
-//! Each part is a thread, which stays in the network of the thread that adds it. So the parts can be on different hosts.
+//! Each part is a thread, which stays in the network of the thread that adds it. So parts can be on different hosts.
 //! Workers are replaced, some attempts fail, and the active receiver ends again and again. `finish` audits all that
 //! arrived. No frame may be refused, so the cluster needs space, and a majority that comes back.
 
@@ -176,8 +176,9 @@ impl fmt::Display for Report {
         let Events { bundled, outputs, retries, moves, continued, takeovers, repeats } = self.events;
         write!(
             f,
-            "{} frames through an ordered pool: {bundled} in bundles, {outputs} outputs, {retries} retries, {continued} \
-             continued their key, {moves} moves of keys, {takeovers} takeovers by a standby, {repeats} deliveries again",
+            "{} frames through an ordered pool: {bundled} in bundles, {outputs} outputs, {retries} retries, \
+             {continued} continued their key, {moves} moves of keys, {takeovers} takeovers by a standby, {repeats} \
+             deliveries again",
             self.frames
         )
     }

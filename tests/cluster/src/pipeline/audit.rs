@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     /// Audits two keys with three frames each, after a change to what a correct cluster delivers:
-    /// a-0.crop1, a-0.crop2, a-0.crop3, a-0.result, the same four of b-0, a-1.result, b-1.result, a-2.result, b-2.result.
+    /// a-0.crop1, a-0.crop2, a-0.crop3, a-0.result, the same four of b-0, and the results of a-1, b-1, a-2 and b-2.
     #[track_caller]
     fn check(change: impl FnOnce(&mut Vec<Arrival>), expected: Option<&str>) {
         let frames = (0..3).flat_map(|number| ["a", "b"].map(|key| Frame { key: key.to_owned(), number }));

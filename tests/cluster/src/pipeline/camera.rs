@@ -11,7 +11,7 @@ use crate::random::Random;
 use crate::{Problem, problem};
 
 const KEYS: usize = 3;
-/// A camera rests while so many of its frames wait for a worker. So the pool empties soon at the end, however slow it is.
+/// A camera rests while so many of its frames wait for a worker. So the pool empties soon at the end.
 const BACKLOG_MAX: u64 = 24;
 const POLL: Duration = Duration::from_millis(50);
 

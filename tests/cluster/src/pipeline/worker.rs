@@ -1,5 +1,5 @@
-//! A worker of the pipeline. Like a tracker, it remembers the last frame of each key. After some jobs a new one replaces
-//! it, so that its keys move.
+//! A worker of the pipeline. Like a tracker, it remembers the last frame of each key. After some jobs a new one
+//! replaces it, so that its keys move.
 
 use std::collections::HashMap;
 use std::sync::Arc;
