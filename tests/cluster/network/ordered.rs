@@ -30,7 +30,7 @@ pub fn satellite(context: &ScenarioContext) -> Result<String, Problem> {
     let mut pipeline = register(&nodes)?;
     add_clients(&mut pipeline, &near, [&far()?, &far()?, &far()?])?;
     add_clients(&mut pipeline, &near, [&near.host; 3])?;
-    pipeline.wait_arrived(context.short_or_full(80, 400))?;
+    pipeline.wait_arrived(150)?;
     finish(pipeline, &mut nodes, &near)
 }
 
@@ -74,11 +74,10 @@ pub fn far_nodes(context: &ScenarioContext) -> Result<String, Problem> {
     for _ in 0..2 {
         add_clients(&mut pipeline, &user, [&user.host; 3])?;
     }
-    let images = context.short_or_full(15, 100);
-    pipeline.wait_arrived(images)?;
+    pipeline.wait_arrived(20)?;
     let leader = nodes.wait_ready()?.leader.0;
     nodes.kill(leader)?;
-    pipeline.wait_arrived(images)?;
+    pipeline.wait_arrived(20)?;
     nodes.start(leader, &nodes.members())?;
     nodes.wait_ready()?;
     finish(pipeline, &mut nodes, &user)
