@@ -82,7 +82,9 @@ class Turn(NamedTuple):
 def running(system: System, nodes: int, plan: Plan, programs: Programs, parent: Path) -> Iterator[Cluster]:
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="peers-", dir=parent)))
-        hosts = [network.add_host(number + 1, plan.bits_per_second, stack) for number in range(nodes)]
+        hosts = [network.add_host(number + 1, stack) for number in range(nodes)]
+        for host in hosts:
+            host.limit(plan.bits_per_second)
         processes = Servers(system.name, folder / system.name)
         stack.callback(processes.stop)
         cluster: Cluster

@@ -169,7 +169,7 @@ def check_machine(arguments: argparse.Namespace) -> None:
         if arguments.check:
             network.isolate()
             with contextlib.ExitStack() as stack:
-                network.add_host(1, arguments.bandwidth, stack)
+                network.add_host(1, stack).limit(arguments.bandwidth)
 
 
 def build(folder: Path, target: Path, *flags: str) -> None:

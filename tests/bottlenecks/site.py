@@ -4,11 +4,12 @@ import json
 import os
 import secrets
 import subprocess
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 
 from harness.checks import TIMEOUT, until
 from harness.cluster import Cluster
+from harness.network import add_host, add_switch, limit_device
 from harness.process import Process
 from shape import chosen
 
@@ -16,19 +17,16 @@ CGROUPS = Path("/sys/fs/cgroup")
 NUMBERS = (1, 2, 3)
 #: Of the CPU quotas.
 PERIOD_US = 50_000
-
-
-def run(words):
-    subprocess.run(words.split(), check=True)
-
-
-def shaper(rate):
-    return f"root tbf rate {rate} burst 32k latency 50ms"
+BUCKET = {"burst_bytes": 32 << 10, "queue_ms": 50}
 
 
 class NamespacedCluster(Cluster):
+    def __init__(self, helio, folder, shape, machines):
+        self.machines = machines
+        super().__init__(helio, folder, shape, hosts=[machine.address for machine in machines])
+
     def start_node(self, number, *flags):
-        command = ["nsenter", f"--net=/run/netns/node-{number}", self.helio, "node", *self.shape.flags(number, self.hosts)]
+        command = [*self.machines[number - 1].enter, self.helio, "node", *self.shape.flags(number, self.hosts)]
         self.nodes[number] = Process([*command, f"--http={self.hosts[number - 1]}:7480"], self.folder / f"node-{number}.log", self.environment)
 
 
@@ -37,19 +35,11 @@ class Site(AbstractContextManager):
         assert os.getppid() == 1 and os.getpid() < 100, "it must run in its own namespaces"
         self.bench_program = helio.with_name("bench")
         self.cgroups = []
-        run("mount -t tmpfs none /run")
-        run("ip link add switch type bridge")
-        run("ip address add 10.0.0.100/24 dev switch")
-        run("ip link set switch up")
-        for number in NUMBERS:
-            run(f"ip netns add node-{number}")
-            run(f"ip link add port-{number} type veth peer name own netns node-{number}")
-            run(f"ip link set port-{number} master switch up")
-            run(f"ip -n node-{number} address add 10.0.0.{number}/24 dev own")
-            run(f"ip -n node-{number} link set own up")
-            run(f"ip -n node-{number} link set lo up")
+        self.stack = ExitStack()
+        add_switch()
+        machines = [add_host(number, self.stack, mtu=1500) for number in NUMBERS]
         shape = chosen().pinned(nodes=3, keys=True, drives=1, cores=2)
-        self.cluster = NamespacedCluster(helio, folder / "cluster", shape, hosts=[f"10.0.0.{number}" for number in NUMBERS])
+        self.cluster = NamespacedCluster(helio, folder / "cluster", shape, machines)
 
     def __enter__(self):
         self.cluster.form()
@@ -64,13 +54,13 @@ class Site(AbstractContextManager):
                 subprocess.run(["sh", "-c", f"echo {thread} >{cgroup.parent}/tasks"], check=False)  # It may have ended.
             cgroup.rmdir()
         self.cluster.__exit__(*raised)
+        self.stack.close()
 
-    def limit_port(self, number, rate):
-        run(f"tc qdisc add dev port-{number} {shaper(rate)}")
-        run(f"tc -n node-{number} qdisc add dev own {shaper(rate)}")
+    def limit_port(self, number, bits_per_second):
+        self.cluster.machines[number - 1].limit(bits_per_second, **BUCKET)
 
-    def limit_uplink_of_clients(self, rate):
-        run(f"tc qdisc add dev switch {shaper(rate)}")
+    def limit_uplink_of_clients(self, bits_per_second):
+        limit_device("switch", bits_per_second, **BUCKET)
 
     def limit_drive(self, number, bytes_per_second):
         cgroup = self.cgroup("blkio")

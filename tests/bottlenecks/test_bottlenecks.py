@@ -12,7 +12,7 @@ import pytest
 from bottlenecks.site import NUMBERS
 from harness.checks import equal, pause, until
 
-PORT = "24mbit"
+PORT = 24_000_000
 DRIVE_BYTES_PER_SECOND = 4_000_000
 #: With so many receivers, every node is the home of about a third.
 MANY_INBOXES = "--size=64K --senders=12 --receivers=60 --in-flight=4"
@@ -80,7 +80,7 @@ def test_full_ports_are_named_and_the_cluster_is_healthy(site):
 
 
 def test_uplink_of_a_sender_is_not_taken_for_a_port(site):
-    site.limit_uplink_of_clients("8mbit")
+    site.limit_uplink_of_clients(8_000_000)
     with site.load(ONE_INBOX):
         assert "from a sender" in expect(site, "network")["reason"]
 
