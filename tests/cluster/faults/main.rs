@@ -23,7 +23,6 @@ mod corruption;
 mod drives;
 mod filesystems;
 mod full;
-mod half_broken;
 mod health;
 mod kills;
 mod load;
@@ -108,11 +107,6 @@ const PARTS: &[Part] = &[
     Part::new("pauses", kills::pauses),
     Part::new("routes", routes::routes),
     Part::new("replay", replay::replay),
-    Part::new("network-backlog", half_broken::backlog),
-    Part::new("network-mtu", half_broken::wrong_mtu),
-    Part::new("network-slow-port", half_broken::slow_port),
-    Part::new("network-flaps", half_broken::flaps),
-    Part::new("network-firewall", half_broken::forgetful_firewall),
     Part::new("full-disks", full::full_disks),
     Part::new("failed-flushes", power::failed_flushes),
     Part::new("hung-drives", power::hung_drives),

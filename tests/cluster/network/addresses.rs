@@ -134,7 +134,7 @@ pub fn one_port(context: &ScenarioContext) -> Result<String, Problem> {
     }
     let address = forward(&forwarder, nodes.address(1, CLIENT_PORT))?;
     let user = User { nodes: vec![address], ..nodes.user(&outside, "camera")? };
-    for _ in 0..context.short_or_full(1, 10) {
+    for _ in 0..10 {
         image_set.send(&user, &LENGTHS)?;
         image_set.receive(&user)?;
     }

@@ -14,21 +14,18 @@ use crate::slow::wait_empty;
 use crate::{ScenarioContext, ensure};
 
 /// Its queue holds 40 packets.
-const PORT: LinkProfile = LinkProfile {
-    kilobits_per_second: 4000,
-    round_trip: Duration::from_millis(2),
-    loss_percent: 0,
-    queue: Duration::from_millis(120),
-};
+const PORT: LinkProfile = LinkProfile::new(4000, 2, 0, 120);
 /// Between the starts of two cameras. They share the CPUs with the nodes, which real ones do not.
 const START_GAP: Duration = Duration::from_millis(100);
+const CAMERAS: usize = 100;
+/// Of each camera.
+const IMAGES: usize = 8;
 const IMAGE_BYTES: usize = 100_000;
 /// Each image enters two nodes. The rest is for headers, handshakes, the log, and a few hedged writes.
 const CROSSINGS_MAX: f64 = 3.0;
 
-/// Dozens of cameras send a backlog at once. The leader stays, and the ports carry little but the images.
+/// A hundred cameras send a backlog at once. The leader stays, and the ports carry little but the images.
 pub fn many_senders(context: &ScenarioContext) -> Result<String, Problem> {
-    let (cameras, images) = context.short_or_full((60, 3), (100, 8));
     let site = Site::first()?;
     let (hosts, ports): (Vec<_>, Vec<_>) = (0..3).map(|_| site.slow_host(PORT)).collect::<Result<_, _>>()?;
     let mut nodes = Nodes::prepare(context, &site, "east", hosts)?;
@@ -36,20 +33,20 @@ pub fn many_senders(context: &ScenarioContext) -> Result<String, Problem> {
     let formed = nodes.wait_ready()?;
     let user = nodes.user(&site.host()?, "camera")?;
     // An inbox for each camera, so that the order of its images can be checked.
-    let receivers = Vec::from_iter((0..cameras).map(|camera| format!("gallery-{camera}")));
+    let receivers = Vec::from_iter((0..CAMERAS).map(|camera| format!("gallery-{camera}")));
     nodes.administrator().register(&receivers)?;
     let mut backlogs = Vec::from_iter(receivers.chunks(1).map(ImageSet::new));
 
     let entered = || ports.iter().map(|port| port.crossed(Direction::Down)).sum::<u64>();
     let entered_before = entered();
     let start = Instant::now();
-    let lengths = vec![IMAGE_BYTES; images];
+    let lengths = vec![IMAGE_BYTES; IMAGES];
     let sends = backlogs.iter_mut().map(|backlog| {
         thread::sleep(START_GAP);
         backlog.start_send(&user, &lengths, "")
     });
     let sends = sends.collect::<Result<Vec<_>, _>>()?;
-    let bytes = cameras * images * IMAGE_BYTES;
+    let bytes = CAMERAS * IMAGES * IMAGE_BYTES;
     for (backlog, send) in backlogs.iter_mut().zip(sends) {
         backlog.finish_send(send, TIMEOUT + 2 * PORT.time_of(bytes))?;
     }
@@ -64,5 +61,5 @@ pub fn many_senders(context: &ScenarioContext) -> Result<String, Problem> {
     }
     backlogs.iter_mut().try_for_each(|backlog| backlog.receive(&user))?;
     wait_empty(&mut nodes, TIMEOUT)?;
-    Ok(format!("{} images in {took:.0?}; each byte entered a node {crossings:.1} times", cameras * images))
+    Ok(format!("{} images in {took:.0?}; each byte entered a node {crossings:.1} times", CAMERAS * IMAGES))
 }

@@ -15,6 +15,8 @@ use crate::{ScenarioContext, ensure};
 
 /// Enough to fill the lines for some seconds.
 const LENGTHS: [usize; 6] = [2500 << 10, 100, 300 << 10, 1 << 20, 20 << 10, 600 << 10];
+/// The leader must stay under load for this long.
+const CALM_TIME: Duration = Duration::from_secs(180);
 
 /// Three nodes with a round trip of 300 ms form a cluster, keep their leader under load, and survive its loss.
 pub fn far_nodes(context: &ScenarioContext) -> Result<String, Problem> {
@@ -38,8 +40,7 @@ pub fn far_nodes(context: &ScenarioContext) -> Result<String, Problem> {
     };
 
     let start = Instant::now();
-    let length = Duration::from_secs(context.short_or_full(20, 180));
-    while start.elapsed() < length {
+    while start.elapsed() < CALM_TIME {
         round(&mut || Ok(()))?;
         check_calm(&nodes, &formed)?;
     }

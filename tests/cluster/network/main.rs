@@ -1,8 +1,8 @@
 //! Network tests: nodes and clients on hosts of their own, with keys, joined by lines that are slow, long or lossy.
 //!
 //! ```text
-//! cargo test --profile checked -p tools --test network -- --short                  every scenario, side by side
-//! cargo test --profile checked -p tools --test network -- --full                   the same with larger images
+//! cargo test --profile checked -p tools --test network -- --full                   every scenario, side by side
+//! cargo test --profile checked -p tools --test network -- --half-broken            faults of the nodes' own network
 //! cargo test --profile checked -p tools --test network -- --only satellite-send    one scenario; --list names them
 //! cargo test --release -p tools --test network -- --soak         30 minutes on every route at every node
 //! ```
@@ -12,9 +12,8 @@
 
 mod addresses;
 mod crowds;
-mod emulation;
 mod far;
-mod hosts;
+mod half_broken;
 mod images;
 mod nodes;
 mod ordered;
@@ -27,6 +26,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
+use cluster::network::{emulation, hosts};
 use cluster::runner::{EXIT_USAGE, Runner};
 use cluster::{Problem, ensure};
 
@@ -40,6 +40,15 @@ use crate::slow::{Break, TransferKind};
 pub struct Arguments {
     #[command(flatten)]
     runner: Runner,
+    /// Runs the situations of a half-broken network instead of the scenarios.
+    #[arg(long, conflicts_with_all = ["full", "soak"])]
+    half_broken: bool,
+    /// How many of those situations are drawn faults.
+    #[arg(long, default_value_t = 8, requires = "half_broken", value_parser = clap::value_parser!(u64).range(..=1000))]
+    draws: u64,
+    /// Of the first drawn fault.
+    #[arg(long, default_value_t = 1, requires = "half_broken")]
+    seed: u32,
     /// Runs the soak instead of the scenarios.
     #[arg(long, conflicts_with_all = ["short", "full", "only"])]
     soak: bool,
@@ -52,10 +61,13 @@ pub struct Arguments {
     /// The program that runs nodes and commands. The soak's native routes use the client library of this build.
     #[arg(long, value_name = "PROGRAM", default_value = env!("CARGO_BIN_EXE_helio"))]
     helio: PathBuf,
+    /// The last node of each cluster runs this program instead, of another version.
+    #[arg(long, value_name = "PROGRAM")]
+    other: Option<PathBuf>,
     /// What nodes and commands log.
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
-    /// Scenarios that run at the same time [default: all; 4 for an ordinary user, whose lockable memory is scarce]
+    /// Scenarios that run at the same time [default: all; 4 if half broken, or for an ordinary user]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
     /// Keeps the logs and data directories, and says where.
@@ -70,32 +82,30 @@ pub struct Arguments {
 pub struct ScenarioContext {
     /// The command line.
     pub arguments: Arguments,
+    /// The scenario's name.
+    pub name: &'static str,
     /// For all its files.
     pub folder: PathBuf,
 }
 
-impl ScenarioContext {
-    /// The value for the form that runs.
-    pub fn short_or_full<T>(&self, short: T, full: T) -> T {
-        if self.arguments.runner.full { full } else { short }
-    }
-}
-
 /// One test, with a network of its own.
+#[derive(Clone, Copy)]
 pub struct Scenario {
     name: &'static str,
     /// Whether it has slow lines, which need `/dev/net/tun`.
     needs_tun: bool,
+    /// Whether it fills the CPUs, so that no other one may run meanwhile.
+    runs_alone: bool,
     /// Returns what it saw.
     run: fn(&ScenarioContext) -> Result<String, Problem>,
 }
 
 const fn slow(name: &'static str, run: fn(&ScenarioContext) -> Result<String, Problem>) -> Scenario {
-    Scenario { name, needs_tun: true, run }
+    Scenario { name, needs_tun: true, runs_alone: false, run }
 }
 
 const fn fast(name: &'static str, run: fn(&ScenarioContext) -> Result<String, Problem>) -> Scenario {
-    Scenario { name, needs_tun: false, run }
+    Scenario { name, needs_tun: false, runs_alone: false, run }
 }
 
 /// The longest ones come first.
@@ -130,20 +140,26 @@ const SOAK: Scenario = fast("soak", soak::soak);
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    if !(arguments.runner.is_requested() || arguments.soak || std::env::args().any(|word| word.starts_with("--helio")))
-    {
-        println!("not run: the network tests run only on request: use --short, --full, --soak or --help");
+    let names_program = std::env::args().any(|word| word.starts_with("--helio"));
+    let is_requested = arguments.runner.is_requested() || arguments.half_broken || arguments.soak || names_program;
+    if !is_requested || arguments.runner.short {
+        println!("not run: the network tests run only on request: use --full, --half-broken, --soak or --help");
         return ExitCode::from(EXIT_USAGE);
     }
+    let scenarios = if arguments.soak {
+        vec![SOAK]
+    } else if arguments.half_broken {
+        half_broken::situations(&arguments)
+    } else {
+        SCENARIOS.to_vec()
+    };
     let outcome = match arguments.inside.clone() {
         Some(folder) => {
-            let named = SCENARIOS.iter().chain([&SOAK]).find(|scenario| folder.ends_with(scenario.name));
-            runs::inside(
-                named.expect("the folder has the name of its scenario"),
-                &ScenarioContext { arguments, folder },
-            )
+            let named = scenarios.iter().find(|scenario| folder.ends_with(scenario.name));
+            let scenario = named.expect("the folder has the name of its scenario");
+            runs::inside(scenario, &ScenarioContext { arguments, name: scenario.name, folder })
         }
-        None => runs::outside(if arguments.soak { &[SOAK] } else { SCENARIOS }, &arguments),
+        None => runs::outside(&scenarios, &arguments),
     };
     outcome.unwrap_or_else(|problem| {
         eprintln!("network: {problem}");

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cluster::files::tail;
+use cluster::network::run;
 use cluster::timeout::ATTEMPT_TIMEOUT;
 use cluster::timeout::TIMEOUT;
 use cluster::wait::{poll, wait_for};
@@ -37,6 +38,8 @@ pub struct Nodes<'a> {
     profile: Shape,
     /// Whether the history is still to be turned off.
     must_stop_retaining: bool,
+    /// Before the names of the data directories.
+    data_prefix: &'static str,
     pub hosts: Vec<Host>,
     /// Flags of every node, beside its id, cores, files and addresses.
     pub flags: Vec<&'static str>,
@@ -67,6 +70,7 @@ impl<'a> Nodes<'a> {
             name,
             profile,
             must_stop_retaining: !profile.has_history,
+            data_prefix: "",
             hosts,
             flags: SMALL.to_vec(),
             operator: site.host()?,
@@ -106,11 +110,14 @@ impl<'a> Nodes<'a> {
 
     /// Starts a node, and does not wait for it.
     pub fn start(&mut self, number: u64, flags: &[String]) -> Result<(), Problem> {
-        let mut command = self.host(number).command(&self.context.arguments.helio);
-        command.args(node_arguments(number, self.profile.cores, self.path(&number.to_string())));
+        let arguments = &self.context.arguments;
+        let other = arguments.other.as_ref().filter(|_| number == self.hosts.len() as u64);
+        let mut command = self.host(number).command(other.unwrap_or(&arguments.helio));
+        command.env("HELIO_VOLATILE_DATA", "1");
+        command.args(node_arguments(number, self.profile.cores, self.data(number)));
         command.args(["--key", &self.path(&format!("keys/node-{number}.pem"))]).args(&self.flags).args(flags);
         command.args(self.further_drives(number).map(|drive| format!("--drive={drive}")));
-        command.env("RUST_LOG", discards::with_errors(self.context.arguments.log.as_deref().unwrap_or("info")));
+        command.env("RUST_LOG", discards::with_errors(arguments.log.as_deref().unwrap_or("info")));
         let log = PathBuf::from(self.path(&format!("{number}.log")));
         let process = NodeProcess::start(&mut command, &log).map_err(problem(format!("cannot start node {number}")))?;
         self.processes[number as usize - 1] = Some(process);
@@ -131,16 +138,33 @@ impl<'a> Nodes<'a> {
 
     /// Deletes the data directory and the drives of a node that does not run.
     pub fn wipe(&self, number: u64) -> Result<(), Problem> {
-        let mut all = self.further_drives(number).chain([self.path(&number.to_string())]);
+        let mut all = self.further_drives(number).chain([self.data(number)]);
         all.try_for_each(fs::remove_dir_all).map_err(problem(format!("data of node {number}")))
     }
 
+    /// Before the first start. A disk that other scenarios share would make nodes slow by itself.
+    pub fn keep_data_in_memory(&mut self) -> Result<(), Problem> {
+        self.data_prefix = "memory/";
+        let folder = self.path(self.data_prefix);
+        fs::create_dir(&folder).map_err(problem(&folder))?;
+        run("mount", &["-t", "tmpfs", "-o", "size=6G", "data", &folder])
+    }
+
+    fn data(&self, number: u64) -> String {
+        self.path(&format!("{}{number}", self.data_prefix))
+    }
+
     fn further_drives(&self, number: u64) -> impl Iterator<Item = String> {
-        (2..=self.profile.drives).map(move |drive| self.path(&format!("{number}-drive{drive}")))
+        (2..=self.profile.drives).map(move |drive| format!("{}-drive{drive}", self.data(number)))
     }
 
     fn take(&mut self, number: u64) -> NodeProcess {
         self.processes[number as usize - 1].take().expect("the node runs")
+    }
+
+    /// Those that run.
+    pub fn processes(&self) -> impl Iterator<Item = &NodeProcess> {
+        self.processes.iter().flatten()
     }
 
     pub fn process_id(&self, number: u64) -> Option<u32> {
@@ -227,9 +251,14 @@ impl<'a> Nodes<'a> {
 
     /// Lets this cluster send to the clients of `other`.
     pub fn link_to(&self, other: &Nodes<'_>) -> Result<(), Problem> {
+        self.link_through(other, 1)
+    }
+
+    /// As `link_to`, with the address of this node of `other`.
+    pub fn link_through(&self, other: &Nodes<'_>, number: u64) -> Result<(), Problem> {
         let key = other.path(&format!("keys/{}.pem", self.name));
         other.administrator().run(&["keys", "client", self.name, "--link", "--out", &key])?;
-        let address = other.address(1, CLIENT_PORT);
+        let address = other.address(number, CLIENT_PORT);
         self.administrator().run(&["link", "add", other.name, &address, "--access", &key]).map(drop)
     }
 
@@ -250,7 +279,7 @@ impl<'a> Nodes<'a> {
 impl Drop for Nodes<'_> {
     /// Kills all at once, so that none logs the end of another.
     fn drop(&mut self) {
-        for process in self.processes.iter().flatten() {
+        for process in self.processes() {
             let _ = process.send_kill();
         }
     }
@@ -311,6 +340,12 @@ pub struct Running {
 impl Running {
     pub fn has_ended(&mut self) -> bool {
         !matches!(self.process.ended(), Ok(None))
+    }
+
+    /// Waits until it ends, and returns its output whatever its exit code is.
+    pub fn output(mut self, timeout: Duration) -> String {
+        poll(timeout, POLL / 5, || self.has_ended(), |has_ended| *has_ended);
+        fs::read_to_string(self.stem.with_extension("out")).unwrap_or_default()
     }
 
     /// Waits until it ends with code 0, and returns its output.

@@ -13,7 +13,7 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::{ExitCode, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, RwLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ use cluster::{Problem, Shape, discards, problem};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use tempfile::TempDir;
 
-use crate::{Arguments, Scenario, ScenarioContext, ensure};
+use crate::{Arguments, Scenario, ScenarioContext, ensure, half_broken};
 
 const POLL: Duration = Duration::from_millis(50);
 /// Between the starts of two scenarios: forming a cluster keeps a CPU and the disk busy for a moment.
@@ -41,10 +41,12 @@ struct Run {
     is_soak: bool,
     stop: Arc<AtomicBool>,
     start_next: Mutex<Instant>,
+    /// A scenario that runs alone holds this for writing, and the others for reading.
+    cpus: RwLock<()>,
 }
 
 /// The outer half: runs the scenarios side by side, and reports each when it ends.
-pub fn outside(scenarios: &'static [Scenario], arguments: &Arguments) -> Result<ExitCode, Problem> {
+pub fn outside(scenarios: &[Scenario], arguments: &Arguments) -> Result<ExitCode, Problem> {
     ensure(arguments.helio.is_file(), || format!("--helio: {} is not a file", arguments.helio.display()))?;
     let stop = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM, SIGHUP] {
@@ -56,18 +58,20 @@ pub fn outside(scenarios: &'static [Scenario], arguments: &Arguments) -> Result<
         println!("files are in {}", folder.path().display());
     }
     let jobs_of_user = (JOBS_OF_USER / usize::from(Shape::from_environment()?.cores)).max(1);
-    let jobs = arguments.jobs.map_or(if is_root() { scenarios.len() } else { jobs_of_user }, usize::from);
+    let jobs_of_root = if arguments.half_broken { half_broken::JOBS } else { scenarios.len() };
+    let jobs = arguments.jobs.map_or(if is_root() { jobs_of_root } else { jobs_of_user }, usize::from);
     let start_next = Mutex::new(Instant::now());
-    let run = Arc::new(Run { folder, is_soak: arguments.soak, stop, start_next });
-    let network = probe(unshare(is_root()), "ip link add one type veth peer name other && ss -V && nsenter -V")
-        .map_err(problem("needs namespaces, iproute2 and util-linux"));
+    let run = Arc::new(Run { folder, is_soak: arguments.soak, stop, start_next, cpus: RwLock::default() });
+    let network =
+        probe(unshare(is_root()), "ip link add one type veth peer name other && ss -V && tc -V && nsenter -V")
+            .map_err(problem("needs namespaces, iproute2 and util-linux"));
     let tun =
         File::options().read(true).write(true).open("/dev/net/tun").map(drop).map_err(problem("needs /dev/net/tun"));
-    let trials = scenarios.iter().map(move |scenario| {
+    let trials = scenarios.iter().map(move |&scenario| {
         let needs = network.clone().and(if scenario.needs_tun { tun.clone() } else { Ok(()) });
         let run = run.clone();
         trial(scenario.name, move || {
-            let Err(reason) = needs else { return run.scenario(scenario.name) };
+            let Err(reason) = needs else { return run.scenario(scenario) };
             println!("\nnot run: {}: {reason}", scenario.name);
             Ok(Completion::ignored())
         })
@@ -81,7 +85,10 @@ fn is_root() -> bool {
 }
 
 impl Run {
-    fn scenario(&self, name: &str) -> Result<Completion, Problem> {
+    fn scenario(&self, scenario: Scenario) -> Result<Completion, Problem> {
+        let name = scenario.name;
+        let _alone = scenario.runs_alone.then(|| self.cpus.write());
+        let _shared = (!scenario.runs_alone).then(|| self.cpus.read());
         let is_stopped = || self.stop.load(Ordering::Acquire);
         ensure(!poll(self.take_delay(), POLL, is_stopped, |is_stopped| *is_stopped), || "interrupted".to_owned())?;
         let folder = self.folder.path().join(name);

@@ -47,20 +47,20 @@ pub enum Break {
 
 /// 128 kbit/s, a round trip of 600 ms, and 2 % loss.
 pub fn satellite(context: &ScenarioContext, way: TransferKind) -> Result<String, Problem> {
-    let lengths = context.short_or_full([400 * KIB, 1, 30 * KIB], [2200 * KIB, 1, 300 * KIB]);
+    let lengths = [2200 * KIB, 1, 300 * KIB];
     Transfer::start(context, way, LinkProfile::SATELLITE, &lengths)?.finish().map(|seen| seen.to_string())
 }
 
 /// Images of several chunks, each of which takes many seconds.
 pub fn mobile(context: &ScenarioContext, way: TransferKind, profile: LinkProfile) -> Result<String, Problem> {
-    let lengths = context.short_or_full([2100 * KIB, 100 * KIB], [12_000 * KIB, 2048 * KIB]);
+    let lengths = [12_000 * KIB, 2048 * KIB];
     Transfer::start(context, way, profile, &lengths)?.finish().map(|seen| seen.to_string())
 }
 
 /// An image is interrupted twice, late in its first chunk and late in a further one. What had arrived does not cross again.
 pub fn interrupted(context: &ScenarioContext, way: TransferKind, kind: Break) -> Result<String, Problem> {
-    let (length, moments) = context.short_or_full((2500 * KIB, [900, 1950]), (12_000 * KIB, [900, 9100]));
-    let mut transfer = Transfer::start(context, way, LinkProfile::mobile(2000), &[length])?;
+    let moments = [900, 9100];
+    let mut transfer = Transfer::start(context, way, LinkProfile::mobile(2000), &[12_000 * KIB])?;
     let mut interruptions = 0;
     for moment in moments {
         if transfer.wait_crossed(moment << 10)? {
@@ -254,7 +254,7 @@ pub fn beside_fast(context: &ScenarioContext) -> Result<String, Problem> {
     })?;
     let mut albums: Vec<ImageSet> = nodes.register_at_each("fast")?.chunks(1).map(ImageSet::new).collect();
     let mut longest = Duration::ZERO;
-    for _ in 0..context.short_or_full(6, 24) {
+    for _ in 0..24 {
         for image_set in &mut albums {
             let start = Instant::now();
             image_set.send(&fast, &[2500 * KIB, 4 * KIB, 1500 * KIB])?;

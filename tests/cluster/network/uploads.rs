@@ -35,7 +35,7 @@ pub fn tus_relay(context: &ScenarioContext) -> Result<String, Problem> {
         ensure(answer.status == status, said).map(|()| answer)
     };
 
-    let bytes = bytes_of(1, context.short_or_full(6, 60) * PIECE_BYTES);
+    let bytes = bytes_of(1, 60 * PIECE_BYTES);
     let create =
         || place_of(&at(1, "POST /v1/uploads?from=camera&to=gallery", ("Upload-Length", bytes.len()), b"", 201)?);
     let patch = format!("PATCH {}", create()?);

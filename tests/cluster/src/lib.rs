@@ -8,8 +8,8 @@
 //!
 //! Tests take their cluster's `shape` from one place, with `Setup::shaped`. `Setup::new` ignores it.
 //!
-//! The process faults (`tests/cluster/faults`) put each node into a network of its own, and on a drive that can lose its
-//! power: `network` and `drive`. They share the load `pipeline` with the network tests.
+//! `network` gives nodes and clients hosts of their own, and breaks the lines between them. A `drive` can lose its
+//! power. The process faults and the network tests share the load `pipeline`.
 
 mod commands;
 pub mod discards;

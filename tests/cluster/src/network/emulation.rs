@@ -1,7 +1,7 @@
 //! A slow line: two TUN devices, and threads that carry packets from each to the other.
 //!
 //! ```text
-//! device -> queue, drops when full -> rate -> loss -> delay -> cut? -> other device
+//! device -> queue, drops when full -> rate -> loss -> delay and jitter -> cut? -> other device
 //! ```
 //!
 //! The kernel's netem does the same, but not every kernel has it, and it cannot count what TCP carries.
@@ -12,9 +12,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cluster::random::Random;
-use cluster::{Problem, problem};
 use tun_rs::{DeviceBuilder, SyncDevice};
+
+use crate::random::Random;
+use crate::{Problem, problem};
 
 const PACKET_BYTES_MAX: usize = 1500;
 /// Packets in the queue and on the line, in one direction.
@@ -26,6 +27,8 @@ pub struct LinkProfile {
     pub kilobits_per_second: u64,
     /// On an idle line.
     pub round_trip: Duration,
+    /// The most that is added to a packet's delay. Packets stay in order.
+    pub jitter: Duration,
     pub loss_percent: u64,
     /// A packet that would wait longer for its turn is dropped.
     pub queue: Duration,
@@ -44,10 +47,10 @@ impl LinkProfile {
         LinkProfile::new(kilobits_per_second, 80, 0, 300)
     }
 
-    const fn new(kilobits_per_second: u64, round_trip_ms: u64, loss_percent: u64, queue_ms: u64) -> LinkProfile {
+    pub const fn new(kilobits_per_second: u64, round_trip_ms: u64, loss_percent: u64, queue_ms: u64) -> LinkProfile {
         let round_trip = Duration::from_millis(round_trip_ms);
         let queue = Duration::from_millis(queue_ms);
-        LinkProfile { kilobits_per_second, round_trip, loss_percent, queue }
+        LinkProfile { kilobits_per_second, round_trip, jitter: Duration::ZERO, loss_percent, queue }
     }
 
     /// How long these bytes occupy the line.
@@ -66,7 +69,8 @@ pub enum Direction {
 /// A line that carries packets until the process ends.
 #[derive(Debug)]
 pub struct EmulatedLink {
-    profile: Mutex<LinkProfile>,
+    // By direction.
+    profiles: [Mutex<LinkProfile>; 2],
     is_cut: AtomicBool,
     // By direction.
     crossed: [AtomicU64; 2],
@@ -84,8 +88,8 @@ impl EmulatedLink {
         };
         let host = open(host_device)?;
         let router = open(router_device)?;
-        let link =
-            Arc::new(EmulatedLink { profile: Mutex::new(profile), is_cut: false.into(), crossed: Default::default() });
+        let profiles = [profile; 2].map(Mutex::new);
+        let link = Arc::new(EmulatedLink { profiles, is_cut: false.into(), crossed: Default::default() });
         for (direction, source, target) in
             [(Direction::Up, host.clone(), router.clone()), (Direction::Down, router, host)]
         {
@@ -100,7 +104,13 @@ impl EmulatedLink {
 
     /// Packets that enter from now on get this shape.
     pub fn set_profile(&self, profile: LinkProfile) {
-        *self.profile.lock().unwrap_or_else(PoisonError::into_inner) = profile;
+        self.set_direction(Direction::Up, profile);
+        self.set_direction(Direction::Down, profile);
+    }
+
+    /// As `set_profile`, for one direction. That has half of the round trip.
+    pub fn set_direction(&self, direction: Direction, profile: LinkProfile) {
+        *self.profiles[direction as usize].lock().unwrap_or_else(PoisonError::into_inner) = profile;
     }
 
     /// All packets vanish silently until `mend`.
@@ -124,14 +134,15 @@ impl EmulatedLink {
         // Reading fails when the device is removed with its host.
         while let Ok(length) = source.recv(&mut packet) {
             let now = Instant::now();
-            let profile = *self.profile.lock().unwrap_or_else(PoisonError::into_inner);
+            let profile = *self.profiles[direction as usize].lock().unwrap_or_else(PoisonError::into_inner);
             if busy_until > now + profile.queue {
                 continue;
             }
             busy_until = busy_until.max(now) + profile.time_of(length);
             if !random.percent(profile.loss_percent) {
+                let jitter = Duration::from_micros(random.between(0, profile.jitter.as_micros() as u64));
                 // A full line drops, too.
-                let _ = entry.try_send((busy_until + profile.round_trip / 2, packet[..length].to_vec()));
+                let _ = entry.try_send((busy_until + profile.round_trip / 2 + jitter, packet[..length].to_vec()));
             }
         }
     }
