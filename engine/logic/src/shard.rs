@@ -994,6 +994,7 @@ impl ShardStages {
             self.relays.reconcile(cx);
             self.clients.recheck_grants(cx);
             self.clients.quotas.on_tick(cx.now.mono, REPORT_INTERVAL, &self.ingest.bytes_in_flight());
+            self.traffic.accepted = self.ingest.take_acceptance_times();
             cx.notify(CoreId(0), CoreNote::Traffic(Box::new(std::mem::take(&mut self.traffic))));
             cx.notify(CoreId(0), CoreNote::Lag(self.lag.take(cx.now)));
             self.ingest.check_stalls(cx);

@@ -61,6 +61,7 @@ use crate::io::queues::QueueSample;
 use crate::io::replies::Rejection;
 use crate::io::requests::RequestOutcome;
 use crate::io::stalls::StallDetector;
+use crate::io::traffic::AcceptanceTimes;
 use crate::io::view::data_cores;
 
 /// The images that pass through this core.
@@ -76,6 +77,7 @@ pub(crate) struct IngestStage {
     batcher: IntentBatcher,
     retransmits: Retransmits,
     hedging: HedgePolicy,
+    acceptance_times: AcceptanceTimes,
     backlogs: HolderBacklogs,
     redirects: CoreRedirects,
     stalls: StallDetector<ImageId>,
@@ -199,6 +201,7 @@ impl IngestStage {
         self.bundles.on_accepted(cx, request, acceptance, |cx, bundle, image| {
             let waited = cx.now.mono - bundle.started_at;
             cx.counts.count_accepted(image.fingerprint.length, micros(waited));
+            self.acceptance_times.add(image.fingerprint.length, waited);
             quotas.refund_refusal(bundle.quota_owner);
             quotas.on_accepted(bundle.quota_owner, image.fingerprint.length);
             self.retransmits.on_flowing(cx.now);
@@ -321,6 +324,7 @@ impl IngestStage {
             RequestOutcome::Other(LeaderReply::Ready { index, holders, full, timeline }) => {
                 let upload = self.uploads.remove(&image).expect("looked at above");
                 upload.on_accepted(cx, &mut self.hedging);
+                self.acceptance_times.add(upload.bytes(), cx.now.mono - upload.sender_turn_since);
                 quotas.refund_refusal(upload.quota_owner);
                 quotas.on_accepted(
                     upload.quota_owner,
@@ -376,6 +380,11 @@ impl IngestStage {
         }
         let stalled = self.stalls.stalled().filter_map(|image| self.uploads.get(image));
         self.stalled_by.extend(stalled.flat_map(|upload| upload.queries()).map(|(holder, _)| holder.node));
+    }
+
+    /// How long the images took that were accepted since the last call.
+    pub fn take_acceptance_times(&mut self) -> AcceptanceTimes {
+        std::mem::take(&mut self.acceptance_times)
     }
 
     /// The holders for which stalled uploads wait.

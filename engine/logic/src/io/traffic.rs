@@ -1,5 +1,5 @@
 //! Network counters of one core: bytes transferred, the nodes with which images queue up, and what TCP says of each
-//! path. Core 0 judges the node's network by them.
+//! path; also how long images took. Core 0 judges the node's network by them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::AddAssign;
@@ -7,6 +7,11 @@ use std::time::Duration;
 
 use proto::ids::NodeId;
 use proto::paths::PacketCounts;
+
+/// Images are timed by size, from 4 KiB to 64 MiB. Each class has twice the bytes of the one before.
+pub(crate) const SIZE_CLASSES: usize = 16;
+/// The first size class has the images below this.
+const SMALLEST_CLASS_BYTES: u64 = 4096;
 
 /// Bytes that have passed sockets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,6 +46,17 @@ pub(crate) struct PathQueue {
     pub is_moving: bool,
 }
 
+/// The times from an image's last byte at its ingest to its acceptance.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AcceptanceTimes([ClassTimes; SIZE_CLASSES]);
+
+/// Those of one size class.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ClassTimes {
+    pub images: u32,
+    pub total: Duration,
+}
+
 /// A core's network traffic since its last report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CoreTraffic {
@@ -52,6 +68,8 @@ pub struct CoreTraffic {
     pub queued: BTreeSet<NodeId>,
     /// The nodes to which anything was sent on the control lane.
     pub tcp: BTreeMap<NodeId, TcpSample>,
+    /// How long its senders' images took.
+    pub accepted: AcceptanceTimes,
 }
 
 impl NetworkBytes {
@@ -66,6 +84,19 @@ impl NetworkBytes {
             from_nodes: self.from_nodes.max(other.from_nodes),
             sent: self.sent.max(other.sent),
         }
+    }
+}
+
+impl AcceptanceTimes {
+    pub(crate) fn add(&mut self, bytes: u64, took: Duration) {
+        let class = (bytes / SMALLEST_CLASS_BYTES).checked_ilog2().map_or(0, |power| power as usize + 1);
+        let times = &mut self.0[class.min(SIZE_CLASSES - 1)];
+        times.images += 1;
+        times.total += took;
+    }
+
+    pub(crate) fn classes(&self) -> &[ClassTimes; SIZE_CLASSES] {
+        &self.0
     }
 }
 
@@ -94,6 +125,10 @@ impl AddAssign for CoreTraffic {
         self.bytes += other.bytes;
         self.active.extend(other.active);
         self.queued.extend(other.queued);
+        for (times, other) in self.accepted.0.iter_mut().zip(other.accepted.0) {
+            times.images += other.images;
+            times.total += other.total;
+        }
         for (node, sample) in other.tcp {
             self.add_tcp(node, sample);
         }

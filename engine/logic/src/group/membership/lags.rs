@@ -39,7 +39,7 @@ impl LagReporter {
             return;
         }
         let verdict = self.paths.sample(cx.now.mono, &cx.view.ring, cx.me.node, &reachability.round_trips());
-        self.to_probe = self.paths.paths_to_probe(&cx.view.ring, cx.me.node);
+        self.to_probe = self.paths.paths_to_probe(cx.now.mono, &cx.view.ring, cx.me.node);
         self.delay = verdict.delay;
         if verdict.lag() >= SLOW_LAG {
             self.finding = verdict;

@@ -8,6 +8,7 @@
 //! | `last_heard`, `reachability` | which nodes are alive; which answer, and who should lead in a partial partition |
 //! | `paths` | when connections are renewed, and who gets small packets |
 //! | `path_quality`, `path_history`, `port` | how bad most of this node's paths are; the results of one; how much its port carries |
+//! | `slowdown` | whether its images take longer than they used to |
 //! | `clocks` | the time on which the voters' clocks agree |
 //! | `catch_up` | whether this node's state is current |
 //! | `lags`, `capacity` | reports this node's lag, its memory, and how full it is |
@@ -31,4 +32,5 @@ pub(crate) mod reachability;
 pub(crate) mod rejoin;
 pub(crate) mod restore_detector;
 pub(crate) mod revocations;
+mod slowdown;
 pub(crate) mod version_gate;

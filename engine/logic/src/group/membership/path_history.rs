@@ -20,8 +20,8 @@ const RECENT_SAMPLES: usize = 12;
 const LOSSY_SAMPLES_MIN: usize = 3;
 /// ...that span more than this many. One burst or one short outage is not.
 const LOSSY_SPAN_MIN: usize = 6;
-/// Fewer packets than this in all samples may show a loss of 5 % as under 2 %. Pings alone are under a quarter of it.
-const SPARSE_PACKETS: u64 = 400;
+/// Fewer packets than this in all samples may not show a loss of 0.5 %. The rounds of pings are under a tenth of it.
+const SPARSE_PACKETS: u64 = 1000;
 /// A port that is merely full does not lose this much for long.
 const SEVERE_LOSS_PER_MILLE: u16 = 120;
 /// Queued images count as moving for this many samples.
@@ -78,6 +78,8 @@ pub(super) struct PathHistory {
     round_trip: Option<Duration>,
     /// The recent values of `queue_delay`, also of full ports, the newest first.
     queue_delays: VecDeque<Duration>,
+    /// The recent round trips, also of this node's full port, the newest first.
+    round_trips: VecDeque<Duration>,
     /// The samples for which the last keepalive of queued images still counts.
     moving_samples: usize,
     sent: PacketCounts,
@@ -148,6 +150,13 @@ impl PathHistory {
         if self.is_out || self.samples_to_skip > 0 {
             self.samples_to_skip = if self.is_out { SPOILT_SAMPLES } else { self.samples_to_skip - 1 };
             return;
+        }
+        if let Some(round_trip) = sample.round_trip() {
+            self.round_trips.truncate(RECENT_SAMPLES - 1);
+            self.round_trips.push_front(round_trip);
+        }
+        if self.peer().is_port_full {
+            self.round_trips.clear();
         }
         let mut outgoing = sample.tcp.unwrap_or_default().packets;
         if is_port_full || self.peer().is_port_full {
@@ -226,6 +235,19 @@ impl PathHistory {
         let pings = || self.recent().filter_map(|sample| sample.ping);
         let difference = quantile(pings().zip(pings().skip(1)).map(|(newer, older)| newer.abs_diff(older)), 2)?;
         Some(difference.min(quantile(self.recent().filter_map(|sample| Some(sample.tcp?.round_trip)), 2)?))
+    }
+
+    /// The mean difference between two round trips in a row. The two largest are left out, so that neither a new route
+    /// nor one late packet counts. Unlike `jitter`, it shows a queue that is there only now and then.
+    pub fn unsteadiness(&self) -> Duration {
+        let pairs = self.round_trips.iter().zip(self.round_trips.iter().skip(1));
+        let mut differences = Vec::from_iter(pairs.map(|(newer, older)| newer.abs_diff(*older)));
+        if differences.len() < RECENT_SAMPLES / 2 {
+            return Duration::ZERO;
+        }
+        differences.sort_unstable();
+        differences.truncate(differences.len() - 2);
+        differences.iter().sum::<Duration>() / differences.len() as u32
     }
 
     pub fn loss(&self) -> PathLoss {

@@ -2,7 +2,8 @@
 //!
 //! Each measure is the one that *most* paths reach, so one bad node raises its own measures and nobody else's. They
 //! become a lag, and the leader marks a node whose lag is far above the others' (`leader::slow_nodes`). Steady delay is
-//! reported apart, since distance is no fault. See `docs/design/failures.md#bad-paths`.
+//! reported apart, since distance is no fault. A mere trace of loss or jitter counts if this node's images are slowed
+//! down, too. See `docs/design/failures.md#bad-paths`.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use proto::time::{Timestamp, micros};
 
 use super::path_history::{PathHistory, PathLoss, PathSample, PeerReport};
 use super::port::PortRates;
-use crate::io::limits::{FAR_DELAY, NETWORK_LAG, SLOW_LAG};
+use super::slowdown::{Conditions, Slowdown};
+use crate::io::limits::{FAR_DELAY, LAG_MIN, NETWORK_LAG, SLOW_LAG};
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 use crate::io::traffic::{CoreTraffic, PathQueue};
@@ -22,16 +24,22 @@ use crate::io::traffic::{CoreTraffic, PathQueue};
 const PATHS_MAX: usize = 64;
 /// This loss counts as `SLOW_LAG`. Each lost packet that no other follows costs a timeout of 200 ms.
 const SLOW_LOSS_PER_MILLE: u32 = 20;
-/// The worst path of a far node counts, up to this many times what most show. On a long path, a fault hides: TCP's order
-/// turns jitter into a steady delay if it is busy, and it cannot be probed for loss if it is quiet.
-const FAR_WORST_FACTOR: u16 = 4;
+/// The paths of one bad node differ by up to this factor, by chance and since TCP's order hides jitter on busy ones.
+const PATHS_DIFFER_FACTOR: u16 = 4;
+/// The least `PathHistory::unsteadiness` that is a trace of a fault.
+const TRACE_JITTER: Duration = Duration::from_millis(3);
+/// The lag of a trace that slows no images down. It marks nobody, but shows that another node's trace is not unusual.
+const TRACE_LAG: Duration = LAG_MIN.saturating_add(Duration::from_millis(1));
+/// Paths are probed for this long after images were slowed down.
+const PROBING_TIME: Duration = Duration::from_secs(10);
 /// A round trip that has grown by this much may include the queue of a port.
 const QUEUE_DELAY: Duration = Duration::from_millis(5);
 /// From this many bytes a second on, a port's queue overflows before it shows in the round trip.
 const FAST_RATE: u64 = 10_000_000;
 /// A port counts as full for this long, since a ping may slip through between two bursts.
 const FULL_TIME: Duration = Duration::from_secs(2);
-/// How long a queue counts against a node that is marked. It forms only with images, and each new try delays senders.
+/// How long a queue or a slowdown counts against a node that is marked. They show only with images, and each new try
+/// delays senders.
 const QUEUE_MEMORY: Duration = Duration::from_secs(30);
 /// Two outages within this time count, for twice the time between them.
 const OUTAGES_APART_MAX: Duration = Duration::from_secs(60);
@@ -48,6 +56,17 @@ pub(super) struct PathVerdict {
     pub loss_per_mille: u16,
     pub is_starved: bool,
     pub is_flapping: bool,
+    /// What most paths show of a fault, however little.
+    pub trace: Option<FaultTrace>,
+    /// The trace that was there while images were slowed down.
+    pub harm: Option<FaultTrace>,
+}
+
+/// A sign of a fault that need not suffice for a mark.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FaultTrace {
+    Loss { per_mille: u16 },
+    Jitter(Duration),
 }
 
 /// The paths of this node, and its port.
@@ -58,8 +77,10 @@ pub(crate) struct PathQuality {
     sampled_at: Option<Timestamp>,
     port: PortRates,
     paths: SmallMap<NodeId, PathHistory>,
+    slowdown: Slowdown,
+    probing_until: Timestamp,
     full_until: Timestamp,
-    /// The last verdict that showed a queue, and when that was.
+    /// The last verdict that showed a queue or harm, and when that was.
     last_queue: Option<(PathVerdict, Timestamp)>,
     is_out: bool,
     last_outage_at: Option<Timestamp>,
@@ -72,12 +93,22 @@ impl PathVerdict {
         if self.is_starved || self.is_flapping {
             return NETWORK_LAG;
         }
-        self.added_delay.max(self.jitter).max(self.loss_lag())
+        let trace_lag = match (self.harm, self.trace) {
+            (Some(_), _) => SLOW_LAG,
+            (None, Some(_)) => TRACE_LAG,
+            (None, None) => Duration::ZERO,
+        };
+        self.added_delay.max(self.jitter).max(self.loss_lag()).max(trace_lag)
     }
 
     /// The measures that suffice for a mark.
     pub fn evidence(&self) -> PathEvidence {
         let mut evidence = PathEvidence::default();
+        match self.harm {
+            Some(FaultTrace::Loss { per_mille }) => evidence.loss_per_mille = per_mille,
+            Some(FaultTrace::Jitter(jitter)) => evidence.jitter_us = micros(jitter),
+            None => {}
+        }
         if self.loss_lag() >= SLOW_LAG {
             evidence.loss_per_mille = self.loss_per_mille;
         }
@@ -118,12 +149,14 @@ impl PathQuality {
         self.paths.iter().map(|(node, path)| (*node, path.queue()))
     }
 
-    /// The paths that need more packets: another one loses some, and only they can show which of its ends is at fault.
-    pub(super) fn paths_to_probe(&self, ring: &Ring, me: NodeId) -> Vec<NodeId> {
+    /// The paths that need more packets: another one loses some, or images are slowed down, and only they can show who
+    /// is at fault.
+    pub(super) fn paths_to_probe(&self, now: Timestamp, ring: &Ring, me: NodeId) -> Vec<NodeId> {
         let is_unmarked = |node: NodeId| ring.member(node).is_some_and(|member| !member.slow);
         let is_lossy = |loss: PathLoss| loss.is_lasting && u32::from(loss.per_mille) >= SLOW_LOSS_PER_MILLE / 2;
         let unmarked = || self.paths.iter().filter(|(node, _)| is_unmarked(**node));
-        if !is_unmarked(me) || !unmarked().any(|(_, path)| is_lossy(path.loss())) {
+        let is_suspect = now < self.probing_until || unmarked().any(|(_, path)| is_lossy(path.loss()));
+        if !is_unmarked(me) || !is_suspect {
             return Vec::new();
         }
         unmarked().filter(|(_, path)| path.is_sparse()).map(|(node, _)| *node).collect()
@@ -181,9 +214,10 @@ impl PathQuality {
             self.paths.values_mut().for_each(PathHistory::rebase);
         }
         self.count_outages(now);
-        let verdict = self.judge(now);
+        let mut verdict = self.judge(now);
+        verdict.harm = self.judge_images(now, &traffic, &verdict);
         let is_distance = !has_images && verdict.delay >= SLOW_LAG;
-        self.remember_queue(now, verdict, ring.member(me).is_some_and(|member| member.slow) && !is_distance)
+        self.remember_queue(now, verdict, ring.member(me).is_some_and(|member| member.slow), is_distance)
     }
 
     /// Follows the paths that are in use. A very bad one makes a node count as down now and then, so that alone does not
@@ -235,7 +269,8 @@ impl PathQuality {
             Some(if loss.is_lasting { loss.per_mille } else { loss.per_mille.min(SLOW_LOSS_PER_MILLE as u16 - 1) })
         };
         let delay = self.delay();
-        let factor = if delay >= FAR_DELAY { FAR_WORST_FACTOR } else { 1 };
+        // A fault costs more on a long path, so there the worst one counts.
+        let factor = if delay >= FAR_DELAY { PATHS_DIFFER_FACTOR } else { 1 };
         let jitter = self.of_worst(PathHistory::jitter, |most| most.saturating_mul(factor.into()));
         let loss = self.of_worst(loss_of, |most| most.saturating_mul(factor));
         PathVerdict {
@@ -245,19 +280,57 @@ impl PathQuality {
             loss_per_mille: loss.filter(|_| !Mutant::LossUnjudged.is_planted()).unwrap_or(0),
             is_starved: self.of_most(PathHistory::is_starved) == Some(true) && !Mutant::PortUnjudged.is_planted(),
             is_flapping: now < self.flapping_until && !Mutant::FlapsUnjudged.is_planted(),
+            trace: self.trace(),
+            harm: None,
         }
     }
 
-    /// Adds the last queue to the verdict, if that `may_explain_mark`.
-    fn remember_queue(&mut self, now: Timestamp, verdict: PathVerdict, may_explain_mark: bool) -> PathVerdict {
-        self.last_queue = self.last_queue.filter(|(_, seen_at)| may_explain_mark && now < *seen_at + QUEUE_MEMORY);
+    /// The loss or jitter that most paths share. If one path is far worse than they are, its other end is at fault.
+    fn trace(&self) -> Option<FaultTrace> {
+        let per_mille = self.of_most(|path| Some(path.loss().per_mille))?;
+        let worst = self.paths.values().map(PathHistory::loss).max()?;
+        let is_shared = per_mille > 0 && per_mille * PATHS_DIFFER_FACTOR >= worst.per_mille;
+        if is_shared && worst.is_lasting && !Mutant::LossUnjudged.is_planted() {
+            return Some(FaultTrace::Loss { per_mille });
+        }
+        let jitter = self.of_most(|path| Some(path.unsteadiness()))?;
+        let worst = self.paths.values().map(PathHistory::unsteadiness).max()?;
+        let is_shared = jitter * PATHS_DIFFER_FACTOR.into() >= worst;
+        if is_shared && jitter >= TRACE_JITTER { Some(FaultTrace::Jitter(jitter)) } else { None }
+    }
+
+    /// Times the images of a sample. Returns the verdict's trace if they are slowed down.
+    fn judge_images(&mut self, now: Timestamp, traffic: &CoreTraffic, verdict: &PathVerdict) -> Option<FaultTrace> {
+        let is_slowed = self.slowdown.is_unexplained(self.port.unqueued_load());
+        if is_slowed {
+            self.probing_until = now + PROBING_TIME;
+        }
+        let harm = if is_slowed { verdict.trace } else { None };
+        let conditions = Conditions { load: self.port.load(), round_trip: verdict.delay };
+        self.slowdown.add(&traffic.accepted, conditions, harm.is_none());
+        harm
+    }
+
+    /// Adds the last harm to the verdict of a node that `is_marked`, and the last queue unless its delay `is_distance`.
+    fn remember_queue(
+        &mut self,
+        now: Timestamp,
+        verdict: PathVerdict,
+        is_marked: bool,
+        is_distance: bool,
+    ) -> PathVerdict {
+        self.last_queue = self.last_queue.filter(|(_, seen_at)| is_marked && now < *seen_at + QUEUE_MEMORY);
+        if is_distance && let Some((last, _)) = &mut self.last_queue {
+            *last = PathVerdict { harm: last.harm, ..PathVerdict::default() };
+        }
         let last = self.last_queue.map(|(last, _)| last).unwrap_or_default();
         let joined = PathVerdict {
             is_starved: verdict.is_starved || last.is_starved,
             added_delay: verdict.added_delay.max(last.added_delay),
+            harm: verdict.harm.or(last.harm),
             ..verdict
         };
-        if verdict.is_starved || verdict.added_delay >= SLOW_LAG {
+        if verdict.is_starved || verdict.added_delay >= SLOW_LAG || verdict.harm.is_some() {
             self.last_queue = Some((joined, now));
         }
         joined

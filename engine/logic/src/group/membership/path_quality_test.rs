@@ -12,7 +12,13 @@ struct Path {
     round_trip_ms: u64,
     /// Added to every second ping.
     late_ms: u64,
+    /// Added to every second round trip, also to TCP's.
+    queue_ms: u64,
     lost_of_50: u64,
+    /// It loses packets only in every fourth sample.
+    loses_rarely: bool,
+    /// What an image takes, at the first path.
+    image_ms: u64,
     /// The peer reports the loss.
     is_incoming: bool,
     has_images: bool,
@@ -26,7 +32,10 @@ struct Path {
 const GOOD: Path = Path {
     round_trip_ms: 1,
     late_ms: 0,
+    queue_ms: 0,
     lost_of_50: 0,
+    loses_rarely: false,
+    image_ms: 5,
     is_incoming: false,
     has_images: true,
     is_queued: false,
@@ -57,10 +66,12 @@ fn findings(phases: &[Phase<'_>]) -> String {
         for step in 0..2 * seconds {
             let bytes = NetworkBytes { received: 500 * (clients + nodes), from_nodes: 500 * nodes, sent: 0 };
             let mut traffic = CoreTraffic { bytes, ..CoreTraffic::default() };
+            traffic.accepted.add(40_000, Duration::from_millis(paths[0].image_ms));
             let mut pings = Vec::new();
             for ((node, path), incoming) in (2..).map(NodeId).zip(paths).zip(&mut incoming) {
-                let counts = |is_hit: bool| PacketCounts { sent: 50, lost: path.lost_of_50 * u64::from(is_hit) };
-                let round_trip = Duration::from_millis(path.round_trip_ms);
+                let lost = if path.loses_rarely && step % 4 > 0 { 0 } else { path.lost_of_50 };
+                let counts = |is_hit: bool| PacketCounts { sent: 50, lost: lost * u64::from(is_hit) };
+                let round_trip = Duration::from_millis(path.round_trip_ms + step % 2 * path.queue_ms);
                 let packets = counts(!path.is_incoming);
                 traffic.add_tcp(
                     node,
@@ -111,6 +122,47 @@ fn worst_path_of_a_far_node_counts_if_the_others_show_a_trace_of_the_same() {
     assert_eq!(idle(&[unsteady(60, FAR), unsteady(10, FAR)]), "far, jitter");
     assert_eq!(idle(&[unsteady(60, FAR), FAR]), "far", "the other end is at fault");
     assert_eq!(idle(&[Path { lost_of_50: 3, ..FAR }, FAR]), "far");
+}
+
+#[test]
+fn trace_of_a_fault_counts_while_images_are_slowed_down() {
+    let after_usual = |paths: &[Path]| findings(&[USUAL, (15, (800, 800), paths)]);
+    let slowed = |path: Path| Path { image_ms: path.round_trip_ms + 40, ..path };
+    let unsteady = Path { queue_ms: 8, ..GOOD };
+    let lossy = Path { lost_of_50: 1, loses_rarely: true, ..GOOD };
+    assert_eq!(after_usual(&[slowed(unsteady), unsteady]), "jitter");
+    assert_eq!(after_usual(&[slowed(lossy), lossy]), "loss");
+    assert_eq!(after_usual(&[unsteady; 2]), "", "it does no harm");
+    assert_eq!(after_usual(&[lossy; 2]), "", "it does no harm");
+    assert_eq!(after_usual(&[slowed(GOOD), GOOD]), "", "the paths are not the cause");
+    assert_eq!(after_usual(&[slowed(lossy), GOOD]), "", "the other end is at fault");
+    assert_eq!(after_usual(&[slowed(lossy), LOSSY]), "", "the end of the far worse path is");
+    assert_eq!(after_usual(&[slowed(Path { is_peer_full: true, ..unsteady }), unsteady]), "");
+    let far = Path { round_trip_ms: 80, ..lossy };
+    let idle = (9, (0, 1), &[Path { has_images: false, image_ms: 85, ..FAR }; 2][..]);
+    let calm = (9, (800, 800), &[Path { image_ms: 85, ..FAR }; 2][..]);
+    let after_calm = |paths: &[Path]| findings(&[calm, idle, (15, (800, 800), paths)]);
+    assert_eq!(after_calm(&[slowed(far), far]), "far, loss");
+    assert_eq!(after_calm(&[Path { image_ms: 85, ..far }, far]), "far", "the round trip is no harm");
+}
+
+#[test]
+fn slowdown_that_load_or_one_stall_explains_does_not_count() {
+    let unsteady = [Path { queue_ms: 8, ..GOOD }; 2];
+    let slowed = unsteady.map(|path| Path { image_ms: 40, ..path });
+    assert_eq!(findings(&[USUAL, (300, (1100, 1100), &slowed)]), "", "the load has grown");
+    assert_eq!(findings(&[(60, (800, 800), &slowed)]), "", "it has always been so");
+    let full = |image_ms| [Path { image_ms, round_trip_ms: 20, ..unsteady[0] }; 2];
+    let crowded = findings(&[(1, (0, 1), &[GOOD; 2]), (9, (800, 800), &full(40)), (30, (800, 800), &full(400))]);
+    assert_eq!(crowded, "", "the port was full before");
+    let stalled = unsteady.map(|path| Path { image_ms: 2000, ..path });
+    let mut slowdown = Slowdown::default();
+    for path in [unsteady[0]; 10].iter().chain(&stalled[..1]).chain(&[unsteady[0]; 10]) {
+        let mut traffic = CoreTraffic::default();
+        traffic.accepted.add(40_000, Duration::from_millis(path.image_ms));
+        slowdown.add(&traffic.accepted, Conditions { load: 1000, round_trip: Duration::ZERO }, true);
+        assert!(!slowdown.is_unexplained(1000), "one stall counts");
+    }
 }
 
 #[test]

@@ -75,6 +75,16 @@ impl PortRates {
         highest.received.max(highest.sent)
     }
 
+    /// Of the newest sample, in both directions together.
+    pub fn load(&self) -> u64 {
+        self.newest.received + self.newest.sent
+    }
+
+    /// The highest `load` that is known to cause no queue.
+    pub fn unqueued_load(&self) -> u64 {
+        self.unqueued_peaks.received + self.unqueued_peaks.sent
+    }
+
     pub fn peaks(&self) -> PeakRates {
         PeakRates { all: self.peaks.received.max(self.peaks.sent), from_nodes: self.peaks.from_nodes }
     }

@@ -7,7 +7,7 @@
 //! the leader. A node that reaches no possible leader stays down, and sends its clients elsewhere. A node whose bytes
 //! arrive slowly counts as answering, or each leader would hand over before its append has arrived.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +19,6 @@ use super::path_history::PeerReport;
 use crate::group::consensus::group_address;
 use crate::group::state::State;
 use crate::io::context::Context;
-use crate::io::limits::TICK;
 use crate::io::small_map::SmallMap;
 
 /// Time between two rounds of pings. Everything else counts in rounds, so that a pause of this process proves nothing.
@@ -35,6 +34,10 @@ const BETTER_MIN: u8 = 2;
 const ALL_PAIRS_MAX: usize = 16;
 /// The most nodes that one node pings.
 const PROBES_MAX: usize = 64;
+/// No pings are added between the rounds while this many are unanswered.
+const UNANSWERED_MAX: usize = 16;
+/// The pongs of added pings are expected for this many rounds.
+const ADDED_PING_ROUNDS: u8 = 3;
 
 /// Pings other nodes, to detect partial partitions.
 #[derive(Debug, Default)]
@@ -51,8 +54,10 @@ struct PingState {
     has_answered: bool,
     suspect_rounds: u8,
     better: u8,
-    /// When the oldest round was sent that it has not answered.
-    pinged_at: Option<Timestamp>,
+    /// When the pings were sent that it has not answered, the oldest first.
+    unanswered: VecDeque<Timestamp>,
+    /// Rounds for which each pong answers only one ping. Otherwise it answers all, since some may have been lost.
+    added_ping_rounds: u8,
     round_trip: Option<Duration>,
 }
 
@@ -110,7 +115,10 @@ impl Reachability {
         }
         for probe in self.probes.values_mut() {
             probe.missed = probe.missed.saturating_add(1);
-            probe.pinged_at.get_or_insert(cx.now.mono);
+            if probe.unanswered.len() < UNANSWERED_MAX {
+                probe.unanswered.push_back(cx.now.mono);
+            }
+            probe.added_ping_rounds = probe.added_ping_rounds.saturating_sub(1);
             probe.suspect_rounds = probe.suspect_rounds.saturating_sub(1);
         }
         if leads(cx) && !self.unreached.is_empty() {
@@ -124,17 +132,20 @@ impl Reachability {
         }
     }
 
-    /// Pings these nodes between the rounds. Pongs have no number, so only those that are near and have answered.
+    /// Pings these nodes between the rounds. Pongs have no number, but come in order. If a connection breaks and loses
+    /// some, the round trips seem longer until these pings end; `PathSample` also has TCP's, and takes the lower one.
     pub fn ping_again(&mut self, cx: &mut Context<'_>, nodes: &[NodeId]) {
         if !self.unreached.is_empty() {
             return; // `BETTER_MIN` counts on the pause between two pongs.
         }
         for &node in nodes {
             if let Some(probe) = self.probes.get_mut(&node)
-                && probe.pinged_at.is_none()
-                && probe.round_trip.is_some_and(|round_trip| round_trip < TICK)
+                && probe.round_trip.is_some()
+                && probe.unanswered.len() < UNANSWERED_MAX
+                && probe.unanswered.back() != Some(&cx.now.mono)
             {
-                probe.pinged_at = Some(cx.now.mono);
+                probe.unanswered.push_back(cx.now.mono);
+                probe.added_ping_rounds = ADDED_PING_ROUNDS;
                 self.ping(cx, node);
             }
         }
@@ -180,8 +191,11 @@ impl Reachability {
         let is_back = self.unreached.contains(&from);
         self.on_answer(from);
         let Some(probe) = self.probes.get_mut(&from) else { return false };
-        if let Some(pinged_at) = probe.pinged_at.take() {
+        if let Some(pinged_at) = probe.unanswered.pop_front() {
             probe.round_trip = if is_back { None } else { Some(now - pinged_at) };
+        }
+        if is_back || probe.added_ping_rounds == 0 {
+            probe.unanswered.clear();
         }
         let is_better = reached.iter().any(|node| self.unreached.contains(node));
         probe.better = if is_better { probe.better.saturating_add(1) } else { 0 };
