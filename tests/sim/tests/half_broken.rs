@@ -1,6 +1,8 @@
 //! Overload, and faults of the network that never end.
 
-use sim::environment::impairments::Direction;
+use std::time::Duration;
+
+use sim::environment::impairments::{Direction, Impairment};
 use sim::scenario::{Run, RunLimits};
 use sim::schedules::bad_paths::BadPath;
 use sim::schedules::half_broken::Defect;
@@ -93,6 +95,43 @@ fn any_fault_of_a_network_costs_about_as_much_as_a_dead_node() {
     for seed in 1..=8 {
         Run::new(WorldPlan::quiet(seed, 3 + 2 * (seed % 2))).node_has_bad_paths(BadPath::draw(seed));
     }
+}
+
+/// The fault hits a follower and the leader, among three nodes and among five.
+fn costs_no_camera_more_than_a_dead_node(impairment: Impairment, bytes_per_second: Option<u64>) {
+    for (seed, nodes, is_at_leader) in [(1, 3, false), (2, 3, true), (3, 5, false), (4, 5, true)] {
+        Run::new(WorldPlan::quiet(seed, nodes)).node_has_bad_paths(BadPath {
+            impairment,
+            bytes_per_second,
+            is_at_leader,
+        });
+    }
+}
+
+/// Its paths are too quiet to show that loss unless they are probed.
+#[test]
+fn camera_leaves_a_far_node_that_loses_a_few_packets() {
+    let delay = Duration::from_millis(172);
+    for (loss_per_mille, direction) in [(27, Direction::Out), (27, Direction::In), (10, Direction::Out)] {
+        let impairment = Impairment { loss_per_mille, delay, direction, ..Impairment::default() };
+        costs_no_camera_more_than_a_dead_node(impairment, None);
+    }
+}
+
+/// This seed draws such a node.
+#[test]
+fn far_node_that_loses_a_few_packets_is_found_in_a_busy_world() {
+    let all = RunLimits { unequal: true, volumes: true, pools: true, visitors: true, ..RunLimits::FULL };
+    if let Err(failure) = try_run(5_003_400, RunLimits { history: true, bundles: true, order: true, ..all }) {
+        panic!("{}", failure.text);
+    }
+}
+
+#[test]
+fn port_that_shrinks_to_about_its_load_does_not_pass_for_busy() {
+    costs_no_camera_more_than_a_dead_node(Impairment::default(), Some(550_000));
+    let far = Impairment { delay: Duration::from_millis(80), ..Impairment::default() };
+    costs_no_camera_more_than_a_dead_node(far, Some(950_000));
 }
 
 #[test]

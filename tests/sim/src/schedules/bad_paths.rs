@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use heliograph::health::{Health, HealthIssue, SlowCause};
+use logic::io::limits::FAR_DELAY;
 use proto::ids::NodeId;
 use proto::time::Timestamp;
 
@@ -17,10 +18,8 @@ use crate::schedules::half_broken::Frames;
 const FRAMES: Frames = Frames { interval: Duration::from_millis(200), bytes: 40_000 };
 /// The time that the cluster gets to react.
 const REACTION_TIME: Duration = Duration::from_secs(20);
-/// Of the frames beside a dead node.
+/// Of each camera's frames beside a dead node.
 const PERCENT_MIN: u64 = 85;
-/// The same for a limited port that still carries about as much as ever. Nothing tells it from a busy one.
-const BUSY_PORT_PERCENT_MIN: u64 = 60;
 
 /// A lasting fault of one node's network.
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,27 +48,30 @@ impl BadPath {
         }
         fault
     }
+
+    /// Whether it puts its node far away from the others.
+    fn is_far(&self) -> bool {
+        let ways = if self.impairment.direction == Direction::Both { 2 } else { 1 };
+        ways * self.impairment.delay >= FAR_DELAY
+    }
 }
 
 impl Run {
-    /// Compares the cameras' frames with those beside the victim's death.
+    /// Compares each camera's frames with its own beside the victim's death.
     pub fn node_has_bad_paths(&mut self, fault: BadPath) -> RunSummary {
         let victim = self.begin_bad_paths(fault);
         let state = self.world.checks.ring().member(victim).map(|member| (member.slow, member.far));
-        // The camera beside a far node stays there, and its round trip alone can take nearly all of `FRAMES.interval`.
-        // If it skipped each frame that it misses, a tenth more delay would count as half of its rate.
-        let is_only_far = state == Some((false, true));
-        let late = self.world.nodes().into_iter().position(|node| node == victim && is_only_far);
+        // For the camera beside a far node, the round trip alone can take nearly all of `FRAMES.interval`. If it skipped
+        // each frame that it misses, a tenth more delay would count as half of its rate.
+        let late = self.world.nodes().into_iter().position(|node| node == victim && fault.is_far());
         let during = self.count_frames(late);
         self.world.crash(victim, Fault::Kill);
         self.restarts.insert(victim, Timestamp::MAX);
         self.film(FRAMES, Duration::from_secs(3));
         let beside_dead = self.count_frames(late);
-        let seems_busy = fault.bytes_per_second.is_some() && !state.is_some_and(|(is_slow, _)| is_slow);
-        let percent_min = if seems_busy { BUSY_PORT_PERCENT_MIN } else { PERCENT_MIN };
         assert!(
-            beside_dead > 0 && 100 * during >= percent_min * beside_dead,
-            "{during} frames, and {beside_dead} beside a dead {victim}; slow and far: {state:?}; {fault:?}"
+            during.iter().zip(&beside_dead).all(|(during, dead)| *dead > 0 && 100 * during >= PERCENT_MIN * dead),
+            "{during:?} frames, and {beside_dead:?} beside a dead {victim}; slow and far: {state:?}; {fault:?}"
         );
         self.settle()
     }
@@ -152,8 +154,8 @@ impl Run {
         victim
     }
 
-    /// The frames of ten seconds.
-    fn count_frames(&mut self, late: Option<usize>) -> u64 {
-        self.film_with_late(late, FRAMES, Duration::from_secs(10)).iter().map(|take| take.frames).sum()
+    /// Each camera's frames in ten seconds.
+    fn count_frames(&mut self, late: Option<usize>) -> Vec<u64> {
+        self.film_with_late(late, FRAMES, Duration::from_secs(10)).iter().map(|take| take.frames).collect()
     }
 }

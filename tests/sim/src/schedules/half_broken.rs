@@ -314,24 +314,32 @@ impl Run {
         let began = self.world.now;
         let mut takes = vec![CameraResult::default(); count];
         let mut idle_since = vec![began; count];
-        let mut due_step = 0;
+        let mut take_frame = |run: &mut Run, camera: usize| {
+            let take = &mut takes[camera];
+            take.gap = take.gap.max(run.world.now - idle_since[camera]);
+            if run.senders[camera].is_idle() {
+                take.frames += 1;
+                idle_since[camera] = run.world.now;
+                run.submit_from(camera, (camera + take.frames as usize) % run.names.len(), frames.bytes);
+            }
+        };
+        let mut late_due = began;
         for step in 0..micros(duration) * count as u64 / micros(frames.interval) {
-            let now = self.world.now;
-            let in_turn = Some(step as usize % count).filter(|camera| Some(*camera) != late);
-            for camera in in_turn.into_iter().chain(late.filter(|_| step >= due_step)) {
-                let take = &mut takes[camera];
-                take.gap = take.gap.max(now - idle_since[camera]);
-                if self.senders[camera].is_idle() {
-                    take.frames += 1;
-                    idle_since[camera] = now;
-                    self.submit_from(camera, (camera + take.frames as usize) % self.names.len(), frames.bytes);
-                    if Some(camera) == late {
-                        due_step = step + count as u64;
-                    }
-                }
+            let in_turn = step as usize % count;
+            if Some(in_turn) != late {
+                take_frame(self, in_turn);
             }
             let next_frame_at = began + Duration::from_micros((step + 1) * micros(frames.interval) / count as u64);
-            self.pass(next_frame_at - now);
+            while self.world.now < next_frame_at {
+                if let Some(camera) = late
+                    && self.world.now >= late_due
+                    && self.senders[camera].is_idle()
+                {
+                    late_due = self.world.now + frames.interval;
+                    take_frame(self, camera);
+                }
+                self.step();
+            }
         }
         takes
     }
