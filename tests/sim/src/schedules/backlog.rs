@@ -12,6 +12,12 @@ use crate::users::transfers::SenderUser;
 use crate::users::transfers::hello;
 
 const IMAGE_BYTES: u64 = 4096;
+/// Of their usual rate, what all cameras together keep under overload.
+const TOTAL_PERCENT_MIN: usize = 80;
+/// What each of a few cameras keeps. They share full ports, so one's gain is another's loss.
+const CAMERA_PERCENT_MIN: usize = 50;
+/// The same in a crowd, where many a camera has only a handful of images in ten seconds.
+const CROWD_CAMERA_PERCENT_MIN: usize = 25;
 
 impl Run {
     /// Cameras fill ports of 1 Mbit/s. With a backlog they keep most of their rate, also if they `ignore_queues`.
@@ -29,8 +35,8 @@ impl Run {
             }
         }
         self.keep_in_flight(96, Duration::from_secs(15));
-        let crowded = self.keep_in_flight(96, Duration::from_secs(20)) / 2;
-        assert!(usual > 200 && 100 * crowded >= 80 * usual, "{crowded} images in 10 s, and {usual} without a backlog");
+        let crowded = self.keep_in_flight(96, Duration::from_secs(20));
+        expect_usual_rates(&usual, &crowded, 200, CAMERA_PERCENT_MIN);
         assert_eq!(self.disruptions(), before, "the term, and how often a node was marked");
         self.settle();
     }
@@ -70,9 +76,9 @@ impl Run {
         self.keep_in_flight(1, Duration::from_secs(3));
         let usual = self.keep_in_flight(1, Duration::from_secs(10));
         self.keep_in_flight(4, Duration::from_secs(10));
-        let crowded = self.keep_in_flight(4, Duration::from_secs(20)) / 2;
-        assert_eq!((self.world.checks.marked_slow, self.world.checks.marked_far), (0, 0), "{usual}, then {crowded}");
-        assert!(usual > 400 && 100 * crowded >= 80 * usual, "{crowded} images in 10 s, and {usual} without a crowd");
+        let crowded = self.keep_in_flight(4, Duration::from_secs(20));
+        assert_eq!((self.world.checks.marked_slow, self.world.checks.marked_far), (0, 0), "a busy node is marked");
+        expect_usual_rates(&usual, &crowded, 400, CROWD_CAMERA_PERCENT_MIN);
         self.settle();
     }
 
@@ -131,20 +137,37 @@ impl Run {
         (terms.max(), self.world.checks.marked_down + self.world.checks.marked_slow + self.world.checks.marked_far)
     }
 
-    /// Returns how many images were accepted meanwhile.
-    fn keep_in_flight(&mut self, images: usize, duration: Duration) -> usize {
+    /// Returns how many images of each camera were accepted in ten seconds of that time.
+    fn keep_in_flight(&mut self, images: usize, duration: Duration) -> Vec<usize> {
         let accepted = |run: &Run| run.oracle.wants.len() - run.oracle.open();
         let before = accepted(self);
+        let mut offered = Vec::from_iter(self.senders.iter().map(SenderUser::unfinished));
         let in_a_row = if self.world.plan.has_bundles { 16 } else { 1 }; // Images for the same receiver.
         let end = self.world.now + duration;
         while self.world.now < end {
-            for sender in 0..self.senders.len() {
+            for (sender, offered) in offered.iter_mut().enumerate() {
                 while self.senders[sender].unfinished() < images {
+                    *offered += 1;
                     self.submit_from(sender, self.oracle.wants.len() / in_a_row % self.names.len(), IMAGE_BYTES);
                 }
             }
             self.pass(Duration::from_millis(20));
         }
-        accepted(self) - before
+        let finished = Vec::from_iter(offered.iter().zip(&self.senders).map(|(all, sender)| all - sender.unfinished()));
+        assert_eq!(finished.iter().sum::<usize>(), accepted(self) - before, "images were refused");
+        finished.into_iter().map(|images| 10 * images / duration.as_secs() as usize).collect()
     }
+}
+
+/// Compares the cameras' images under overload with their `usual` ones, which must be more than `usual_total_min`.
+fn expect_usual_rates(usual: &[usize], crowded: &[usize], usual_total_min: usize, camera_percent_min: usize) {
+    let usual_total: usize = usual.iter().sum();
+    let crowded_total: usize = crowded.iter().sum();
+    let keeps_share = |(usual, crowded): (&usize, &usize)| *usual > 0 && 100 * crowded >= camera_percent_min * usual;
+    assert!(
+        usual_total > usual_total_min
+            && 100 * crowded_total >= TOTAL_PERCENT_MIN * usual_total
+            && usual.iter().zip(crowded).all(keeps_share),
+        "{crowded:?} images in 10 s under overload, and {usual:?} before"
+    );
 }
