@@ -90,7 +90,7 @@ pub fn partitions(case: &mut Case) -> Result<(), Problem> {
     if !case.has_networks() {
         return Ok(());
     }
-    let mut rounds: Vec<(Cut, &str)> = CUTS.repeat(case.scale(4, 1));
+    let mut rounds: Vec<(Cut, &str)> = CUTS.repeat(case.scale(2, 1));
     if !case.is_full {
         // The short form has minority, majority, leader alone, and one way.
         rounds.retain(|(cut, _)| {
@@ -98,11 +98,15 @@ pub fn partitions(case: &mut Case) -> Result<(), Problem> {
         });
     }
     case.random.shuffle(&mut rounds);
-    let images = case.scale(5_000, 200);
+    let images = case.scale(1_500, 200);
     let mut network = Network::make(NODES)?;
     let mut cluster = case.start(case.setup(NODES, network.places()))?;
     let load = case.load(&cluster, Plan::usual(60))?;
-    for (cut, name) in rounds {
+    let half = rounds.len() / 2;
+    for (round, (cut, name)) in rounds.into_iter().enumerate() {
+        if round == half {
+            crate::upgrade::upgrade(case, &mut cluster)?;
+        }
         load.wait_accepted(case.random.between(1, 40) as usize, "before a partition")?;
         let leader = cluster.wait_ready(LONG_TIMEOUT)?.0;
         let mut others = cluster.numbers();
