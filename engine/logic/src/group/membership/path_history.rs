@@ -79,7 +79,7 @@ pub(super) struct PathHistory {
     /// The recent values of `queue_delay`, also of full ports, the newest first.
     queue_delays: VecDeque<Duration>,
     /// The recent round trips, also of this node's full port, the newest first.
-    round_trips: VecDeque<Duration>,
+    round_trips: VecDeque<RoundTrips>,
     /// The samples for which the last keepalive of queued images still counts.
     moving_samples: usize,
     sent: PacketCounts,
@@ -99,6 +99,12 @@ struct RecordedSample {
     incoming: PacketCounts,
     /// This node's port was full, so only severe loss counts.
     was_full: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct RoundTrips {
+    ping: Duration,
+    tcp: Duration,
 }
 
 impl PathSample {
@@ -151,9 +157,9 @@ impl PathHistory {
             self.samples_to_skip = if self.is_out { SPOILT_SAMPLES } else { self.samples_to_skip - 1 };
             return;
         }
-        if let Some(round_trip) = sample.round_trip() {
+        if let (Some(ping), Some(tcp)) = (sample.ping, sample.tcp) {
             self.round_trips.truncate(RECENT_SAMPLES - 1);
-            self.round_trips.push_front(round_trip);
+            self.round_trips.push_front(RoundTrips { ping, tcp: tcp.round_trip });
         }
         if self.peer().is_port_full {
             self.round_trips.clear();
@@ -237,17 +243,11 @@ impl PathHistory {
         Some(difference.min(quantile(self.recent().filter_map(|sample| Some(sample.tcp?.round_trip)), 2)?))
     }
 
-    /// The mean difference between two round trips in a row. The two largest are left out, so that neither a new route
-    /// nor one late packet counts. Unlike `jitter`, it shows a queue that is there only now and then.
+    /// How much the round trip varies. Unlike `jitter`, it shows a queue that is there only now and then: a ping and TCP
+    /// seldom meet that in the same sample, so it also counts if each of them varies.
     pub fn unsteadiness(&self) -> Duration {
-        let pairs = self.round_trips.iter().zip(self.round_trips.iter().skip(1));
-        let mut differences = Vec::from_iter(pairs.map(|(newer, older)| newer.abs_diff(*older)));
-        if differences.len() < RECENT_SAMPLES / 2 {
-            return Duration::ZERO;
-        }
-        differences.sort_unstable();
-        differences.truncate(differences.len() - 2);
-        differences.iter().sum::<Duration>() / differences.len() as u32
+        let of = |measure: fn(&RoundTrips) -> Duration| mean_difference(self.round_trips.iter().map(measure));
+        of(|both| both.ping.min(both.tcp)).max(of(|both| both.ping).min(of(|both| both.tcp)))
     }
 
     pub fn loss(&self) -> PathLoss {
@@ -291,6 +291,18 @@ impl PathHistory {
         let is_lasting = lossy.len() >= LOSSY_SAMPLES_MIN && lossy[lossy.len() - 1] - lossy[0] >= LOSSY_SPAN_MIN;
         PathLoss { is_lasting, per_mille: all.lost_per_mille() }
     }
+}
+
+/// The mean difference between two values in a row; zero if there are too few. The two largest are left out, so that
+/// neither a new route nor one late packet counts.
+fn mean_difference(values: impl Iterator<Item = Duration> + Clone) -> Duration {
+    let mut differences = Vec::from_iter(values.clone().zip(values.skip(1)).map(|(one, next)| one.abs_diff(next)));
+    if differences.len() < RECENT_SAMPLES / 2 {
+        return Duration::ZERO;
+    }
+    differences.sort_unstable();
+    differences.truncate(differences.len() - 2);
+    differences.iter().sum::<Duration>() / differences.len() as u32
 }
 
 /// The value that one in `part` lies below. `None` if there are too few to tell.

@@ -88,12 +88,16 @@ impl Slowdown {
         samples.sort_by_key(|sample| sample.time.saturating_sub(sample.usual_time));
         samples.pop();
         let mut all = Comparison::default();
+        // The quick samples may be from before the load grew, so theirs does not count.
+        let mut slowed = Comparison::default();
         for sample in samples {
             all.add(*sample);
+            if sample.is_slowed() {
+                slowed.add(*sample);
+            }
         }
-        let known_load = all.usual_load.min(unqueued_load * u64::from(all.images));
-        let is_same_load = all.load < known_load + known_load / SAME_LOAD_PART;
-        is_same_load && all.time >= all.usual_time + all.usual_time.max(SLOWDOWN_MIN * all.images)
+        let known_load = slowed.usual_load.min(unqueued_load * u64::from(slowed.images));
+        all.is_slowed() && slowed.load < known_load + known_load / SAME_LOAD_PART
     }
 }
 
@@ -107,6 +111,10 @@ impl Usual {
 }
 
 impl Comparison {
+    fn is_slowed(&self) -> bool {
+        self.time >= self.usual_time + self.usual_time.max(SLOWDOWN_MIN * self.images)
+    }
+
     fn add(&mut self, other: Comparison) {
         self.images += other.images;
         self.time += other.time;
