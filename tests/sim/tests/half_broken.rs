@@ -127,6 +127,16 @@ fn far_node_that_loses_a_few_packets_is_found_in_a_busy_world() {
     }
 }
 
+/// TCP's order hides it on the busy path, and the node's port passes for full.
+#[test]
+fn camera_leaves_a_node_whose_incoming_packets_jitter() {
+    let jitter = Duration::from_millis(143);
+    costs_no_camera_more_than_a_dead_node(
+        Impairment { jitter, direction: Direction::In, ..Impairment::default() },
+        None,
+    );
+}
+
 #[test]
 fn port_that_shrinks_to_about_its_load_does_not_pass_for_busy() {
     costs_no_camera_more_than_a_dead_node(Impairment::default(), Some(550_000));

@@ -243,11 +243,15 @@ impl PathHistory {
         Some(difference.min(quantile(self.recent().filter_map(|sample| Some(sample.tcp?.round_trip)), 2)?))
     }
 
-    /// How much the round trip varies. Unlike `jitter`, it shows a queue that is there only now and then: a ping and TCP
-    /// seldom meet that in the same sample, so it also counts if each of them varies.
+    /// How much pings vary, as far as TCP's round trip is above the shortest, too: otherwise a busy process explains it.
+    /// Unlike `jitter`, it shows a queue that is there only now and then.
     pub fn unsteadiness(&self) -> Duration {
-        let of = |measure: fn(&RoundTrips) -> Duration| mean_difference(self.round_trips.iter().map(measure));
-        of(|both| both.ping.min(both.tcp)).max(of(|both| both.ping).min(of(|both| both.tcp)))
+        let mut of_tcp = Vec::from_iter(self.round_trips.iter().map(|both| both.tcp));
+        of_tcp.sort_unstable();
+        // The highest may be one late packet.
+        let high = of_tcp.iter().rev().nth(1).copied().unwrap_or_default();
+        let raised = high.saturating_sub(self.shortest.unwrap_or(high));
+        mean_difference(self.round_trips.iter().map(|both| both.ping)).min(raised)
     }
 
     pub fn loss(&self) -> PathLoss {
