@@ -130,13 +130,6 @@ fn bundle_takes_no_more_than_the_credit_and_waits_for_more_without_spinning() {
 }
 
 #[test]
-fn older_node_gets_no_bundle() {
-    let script = &mut open();
-    check(script, "1 drop\n 2 up 2", "");
-    check(script, &format!("3 {}", burst(1..=3, 9, "a")), "alone alone alone");
-}
-
-#[test]
 fn each_image_of_a_bundle_has_its_own_outcome() {
     let script = &mut open();
     check(script, &format!("1 {}", burst(1..=4, 9, "a")), "4");

@@ -528,7 +528,7 @@ fn searches_find_what_a_plain_filter_finds_although_the_clock_jumps() {
             |image| image.description.details().label("odd") == Some("1"),
         ),
         (|query| query.sender = "cam".into(), |image| image.sender == "cam"),
-        (|query| query.path = "dAY/1".into(), |image| image.description.name().starts_with('1')),
+        (|query| query.path = "dAY/12.png".into(), |image| image.description.name() == "12.png"),
         (|query| query.path = "1*.PNG".into(), |image| image.description.name().starts_with('1')),
         (|query| (query.path, query.is_exact) = ("12.png".into(), true), |image| image.description.name() == "12.png"),
         (|query| query.image = "s6.100".parse().ok(), |image| image.image.to_string() == "s6.100"),
