@@ -107,7 +107,9 @@ impl LeaderTransfer {
     pub fn should_transfer_to(&mut self, raft: &Raft<LogStore>, transferee: NodeId) -> bool {
         let is_in_step = other_voters(raft)
             .any(|(node, progress)| node == transferee.0 && progress.state == ProgressState::Replicate);
-        if !is_in_step || self.slow_wait_ticks > 0 || !can_elect_another(raft, true) {
+        // The transferee reaches all that this leader does. Raft's `recent_active` would not do: each check of the quorum
+        // clears it, and the pongs that call this may arrive just then, round after round.
+        if !is_in_step || self.slow_wait_ticks > 0 || !can_elect_another(raft, true, |_| true) {
             return false;
         }
         self.on_attempt(raft, transferee.0, HandOverReason::PartlyCutOff);
@@ -138,7 +140,7 @@ impl LeaderTransfer {
         }
         // A leader that is only slow, or about to lose its vote, still votes in this election.
         let votes = !self.is_shutting_down && !self.lacks_space(log);
-        if log.corruption().is_none() && !can_elect_another(raft, votes) {
+        if log.corruption().is_none() && !can_elect_another(raft, votes, |progress| progress.recent_active) {
             return None;
         }
         let is_fast = |node: u64| !slow.contains(&NodeId(node));
@@ -197,9 +199,9 @@ fn text_of(reason: HandOverReason) -> &'static str {
 
 /// Whether a majority has all committed entries, counting this leader only if it `votes`. If not, other nodes may lack
 /// space, too. Then nobody could be elected after a hand-over, because a node whose log waits for space cannot vote.
-fn can_elect_another(leader: &Raft<LogStore>, votes: bool) -> bool {
+fn can_elect_another(leader: &Raft<LogStore>, votes: bool, is_active: fn(&Progress) -> bool) -> bool {
     let committed = leader.raft_log.committed;
-    let has_all = |progress: &Progress| progress.recent_active && progress.matched >= committed;
+    let has_all = |progress: &Progress| is_active(progress) && progress.matched >= committed;
     let voters = other_voters(leader).count() + 1;
     2 * (other_voters(leader).filter(|(_, progress)| has_all(progress)).count() + usize::from(votes)) > voters
 }
