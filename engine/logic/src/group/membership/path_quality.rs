@@ -26,6 +26,8 @@ const PATHS_MAX: usize = 64;
 const SLOW_LOSS_PER_MILLE: u32 = 20;
 /// The paths of one bad node differ by up to this factor, by chance and since TCP's order hides jitter on busy ones.
 const PATHS_DIFFER_FACTOR: u16 = 4;
+/// A quiet path loses so few packets that by chance it may show one part in this many of their share.
+const LOSS_CHANCE_FACTOR: u16 = 2;
 /// The least `PathHistory::unsteadiness` that is a trace of a fault.
 const TRACE_JITTER: Duration = Duration::from_millis(3);
 /// The lag of a trace that slows no images down. It marks nobody, but shows that another node's trace is not unusual.
@@ -215,7 +217,11 @@ impl PathQuality {
         }
         self.count_outages(now);
         let mut verdict = self.judge(now);
-        verdict.harm = self.judge_images(now, &traffic, &verdict);
+        let harm = self.judge_images(now, &traffic, &verdict);
+        // Harm is remembered, since it shows only with images. A fault that the paths show can be seen to end.
+        if verdict.lag() < SLOW_LAG {
+            verdict.harm = harm;
+        }
         let is_distance = !has_images && verdict.delay >= SLOW_LAG;
         self.remember_queue(now, verdict, ring.member(me).is_some_and(|member| member.slow), is_distance)
     }
@@ -272,7 +278,7 @@ impl PathQuality {
         // A fault costs more on a long path, so there the worst one counts.
         let factor = if delay >= FAR_DELAY { PATHS_DIFFER_FACTOR } else { 1 };
         let jitter = self.of_worst(PathHistory::jitter, |most| most.saturating_mul(factor.into()));
-        let loss = self.of_worst(loss_of, |most| most.saturating_mul(factor));
+        let loss = self.of_worst(loss_of, |most| most.saturating_mul(factor.max(LOSS_CHANCE_FACTOR)));
         PathVerdict {
             delay,
             added_delay: self.of_most(PathHistory::added_delay).unwrap_or_default(),
