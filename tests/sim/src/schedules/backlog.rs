@@ -36,7 +36,7 @@ impl Run {
         }
         self.keep_in_flight(96, Duration::from_secs(15));
         let crowded = self.keep_in_flight(96, Duration::from_secs(20));
-        expect_usual_rates(&usual, &crowded, 200, CAMERA_PERCENT_MIN);
+        expect_usual_rates(&usual, &crowded, 1200, CAMERA_PERCENT_MIN);
         assert_eq!(self.disruptions(), before, "the term, and how often a node was marked");
         self.settle();
     }
@@ -78,7 +78,7 @@ impl Run {
         self.keep_in_flight(4, Duration::from_secs(10));
         let crowded = self.keep_in_flight(4, Duration::from_secs(20));
         assert_eq!((self.world.checks.marked_slow, self.world.checks.marked_far), (0, 0), "a busy node is marked");
-        expect_usual_rates(&usual, &crowded, 400, CROWD_CAMERA_PERCENT_MIN);
+        expect_usual_rates(&usual, &crowded, 2400, CROWD_CAMERA_PERCENT_MIN);
         self.settle();
     }
 
@@ -137,7 +137,7 @@ impl Run {
         (terms.max(), self.world.checks.marked_down + self.world.checks.marked_slow + self.world.checks.marked_far)
     }
 
-    /// Returns how many images of each camera were accepted in ten seconds of that time.
+    /// Returns how many images of each camera were accepted in that time, scaled to a minute so that none is rounded off.
     fn keep_in_flight(&mut self, images: usize, duration: Duration) -> Vec<usize> {
         let accepted = |run: &Run| run.oracle.wants.len() - run.oracle.open();
         let before = accepted(self);
@@ -155,7 +155,7 @@ impl Run {
         }
         let finished = Vec::from_iter(offered.iter().zip(&self.senders).map(|(all, sender)| all - sender.unfinished()));
         assert_eq!(finished.iter().sum::<usize>(), accepted(self) - before, "images were refused");
-        finished.into_iter().map(|images| 10 * images / duration.as_secs() as usize).collect()
+        finished.into_iter().map(|images| 60 * images / duration.as_secs() as usize).collect()
     }
 }
 
@@ -168,6 +168,6 @@ fn expect_usual_rates(usual: &[usize], crowded: &[usize], usual_total_min: usize
         usual_total > usual_total_min
             && 100 * crowded_total >= TOTAL_PERCENT_MIN * usual_total
             && usual.iter().zip(crowded).all(keeps_share),
-        "{crowded:?} images in 10 s under overload, and {usual:?} before"
+        "{crowded:?} images a minute under overload, and {usual:?} before"
     );
 }
