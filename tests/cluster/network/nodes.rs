@@ -311,7 +311,7 @@ impl User<'_> {
         command.envs(self.context.arguments.log.iter().map(|filter| ("RUST_LOG", filter)));
         let process = NodeProcess::spawn(command.stdout(create("out")?).stderr(create("err")?));
         let title = format!("helio {} at {}", arguments[0], self.host.ip);
-        Ok(Running { process: process.map_err(problem(&title))?, title, stem })
+        Ok(Running { process: process.map_err(problem(&title))?, _host: self.host.clone(), title, stem })
     }
 
     /// Runs `helio`, and returns its output.
@@ -333,6 +333,8 @@ impl User<'_> {
 /// A command that was started.
 pub struct Running {
     process: NodeProcess,
+    /// The process may not have entered it yet when its user is dropped.
+    _host: Host,
     title: String,
     stem: PathBuf,
 }
