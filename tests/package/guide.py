@@ -133,7 +133,7 @@ def pools(alone: Machine) -> None:
     alone.run("helio erase review --state failed --dry-run")
     assert "drops the oldest" in follow_block(alone, "--ttl")
     follow_block(alone, "--order-by origin")
-    alone.run("helio send cat.png --to track; helio work track -- sh -c 'cat >/root/tracked.png'; cmp cat.png tracked.png")
+    alone.run("helio send cat.png --to track; helio work track -- sh -c 'cat >$0' $PWD/tracked.png; cmp cat.png tracked.png")
     alone.run("helio unregister detect review cellar track --yes")
 
 

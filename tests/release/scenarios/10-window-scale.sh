@@ -20,7 +20,7 @@ has_window() { # has_window EXPECTED PORT CONNECTIONS
 check_windows() {
     local plain crowded port
     systemd-run --quiet --unit plain python3 -c 'import signal, socket; kept = socket.create_server(("", 7419)); signal.pause()'
-    systemd-run --quiet --unit exposed helio node --id 1 --data /root/exposed --cores 1 --segment-bytes 1M --insecure \
+    systemd-run --quiet --unit exposed helio node --id 1 --data /var/lib/exposed --cores 1 --segment-bytes 1M --insecure \
         --client 0.0.0.0:7410 --advertise-client 127.0.0.1:7410 --peer 127.0.0.1:7510 --http 0.0.0.0:7411 --s3 0.0.0.0:7412
     within "$TIMEOUT" helio status --nodes 127.0.0.1:7410
     within "$TIMEOUT" bash -c ': <>/dev/tcp/127.0.0.1/7419'
@@ -35,6 +35,6 @@ check_windows() {
         has_window "$plain" "$port" 1
     done
     systemctl stop plain exposed
-    rm -r exposed
+    rm -r /var/lib/exposed
 }
 inside check_windows
