@@ -67,11 +67,6 @@ impl BufferPool {
         self.fill(blocks, payload_bytes, permit)
     }
 
-    /// Takes a new permit for a buffer whose permit was dropped. Waits like `take`.
-    pub async fn readmit(&self, buffer: &mut ChunkBuffer) {
-        buffer.permit = Some(self.inner.capacity.acquire(u64::from(buffer.blocks())).await);
-    }
-
     /// Admits a buffer that another core has lent. Waits like `take`.
     pub async fn borrow(&self, lent: LentBuffer) -> ChunkBuffer {
         let permit = self.inner.capacity.acquire((lent.bytes() / BLOCK_BYTES) as u64).await;

@@ -53,6 +53,7 @@ mod set_aside;
 mod shared_semaphore;
 pub mod small_files;
 pub mod snapshot_files;
+mod sparse_chunk;
 mod stamp;
 #[cfg(test)]
 mod test_dir;
@@ -74,3 +75,4 @@ pub use repair::FileRepair;
 pub use semaphore::{FairSemaphore, Permit};
 pub use small_files::SmallFiles;
 pub use snapshot_files::{SnapshotFiles, SnapshotMaps};
+pub use sparse_chunk::SparseChunk;

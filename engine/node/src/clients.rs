@@ -39,7 +39,7 @@ use proto::versions::Version;
 use self::handover::Handover;
 use self::intake::BeginGate;
 use self::proxy::{Proxy, ProxyClient};
-use self::upload_buffers::{ClientBuffer, UploadBuffers};
+use self::upload_buffers::{ClientBuffer, PooledChunk, UploadBuffers};
 use crate::core::balancer::Assignment;
 use crate::core::buffers::{FilledBuffer, SenderCredit};
 use crate::core::forwarded_identity::ForwardedIdentity;
@@ -318,10 +318,10 @@ async fn decode_request(
             | ClientRequest::Bundle(_)
             | ClientRequest::TakeBack { .. }
             | ClientRequest::Filler { .. },
-            Some(mut body),
+            Some(body),
         ) => {
-            upload.on_complete(&mut body.buffer).await;
-            let ReceivedBody { buffer: ClientBuffer { chunk, share }, length, crc32, crc64, credit } = body;
+            let ReceivedBody { buffer, length, crc32, crc64, credit } = body;
+            let PooledChunk { chunk, share } = upload.on_complete(buffer, length as usize).await;
             Some(core.buffers.add(FilledBuffer { chunk, length, crc32, crc64 }, SenderCredit { credit, share }))
         }
         // The frame's kind tells whether there is a body, and it matches the message.

@@ -36,8 +36,9 @@ pub trait BufferSource {
     /// bytes after the payload are zero. This may wait for memory; the connection is not read meanwhile.
     fn take(&self, payload_bytes: usize) -> impl Future<Output = Self::Buffer>;
 
-    /// The body of this frame is slow to arrive. Its buffer must not keep other connections from getting one.
-    fn on_slow(&self, _header: &FrameHeader, _meta: &[u8], _buffer: &mut Self::Buffer) {}
+    /// The body of this frame is slow to arrive. Its buffer must not keep other connections from getting one. It may be
+    /// replaced by another that has the `_arrived_bytes` of the payload.
+    fn on_slow(&self, _header: &FrameHeader, _meta: &[u8], _buffer: &mut Self::Buffer, _arrived_bytes: usize) {}
 
     /// The connection ended in the middle of a body. `buffer` has its beginning.
     fn on_interrupted(&self, _prefix: BodyPrefix, _buffer: Self::Buffer) {}
@@ -283,7 +284,7 @@ impl FrameReader {
             sums.update(&piece[..read]);
             body.filled += read;
             if read == 0 && !std::mem::replace(&mut is_slow, true) {
-                source.on_slow(header, self.meta_of(header, meta_at), body.buffer());
+                source.on_slow(header, self.meta_of(header, meta_at), body.buffer(), filled);
             }
         }
         let buffer = body.buffer.take().expect("it is only taken here");

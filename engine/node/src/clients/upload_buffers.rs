@@ -7,14 +7,14 @@
 //!           connection ends  v   |  on a new one: `Begin` resumes, `BodyPrefix` to the client, the rest of the body
 //!                             Interrupted --too old, or evicted--> dropped
 //! ```
-//! The pool is for bytes that leave within milliseconds. A chunk that takes longer counts in `slow_chunks` instead. If
-//! that is full, it stays in the pool and in its client's share.
+//! The pool is for bytes that leave within milliseconds. A chunk that takes longer counts in `slow_chunks` instead, and
+//! has memory only for what has arrived. If that table is full, it stays in the pool and in its client's share.
 
 // A chunk counts as slow once the reader has waited for it for `READER_KEEPALIVE_INTERVAL`, which is 250 ms.
 
 use std::cell::Cell;
 
-use disk::{ChunkBuffer, Permit};
+use disk::{ChunkBuffer, Permit, SparseChunk};
 use transport::{BufferSource, SendQueue, with_timeout};
 
 use logic::io::events::{Caller, ConnId};
@@ -28,14 +28,23 @@ use crate::core::shares::ClientShare;
 use crate::limits::TAKE_OVER_TIMEOUT;
 
 /// A chunk buffer that counts against its client's memory share until its bytes are on disk.
-pub(crate) struct ClientBuffer {
+pub(crate) struct PooledChunk {
     pub(crate) chunk: ChunkBuffer,
     pub(crate) share: Option<Permit>,
 }
 
+/// Where the body of a client's frame arrives.
+pub(crate) enum ClientBuffer {
+    Pooled(PooledChunk),
+    Slow(SparseChunk),
+}
+
 impl AsMut<[u8]> for ClientBuffer {
     fn as_mut(&mut self) -> &mut [u8] {
-        self.chunk.bytes_mut()
+        match self {
+            ClientBuffer::Pooled(pooled) => pooled.chunk.bytes_mut(),
+            ClientBuffer::Slow(chunk) => chunk.bytes_mut(),
+        }
     }
 }
 
@@ -72,11 +81,15 @@ impl<'a> UploadBuffers<'a> {
     }
 
     /// A body is complete. If it was slow, waits until the share and the pool admit it again.
-    pub(crate) async fn on_complete(&self, buffer: &mut ClientBuffer) {
-        if self.is_slow.get() {
-            buffer.share = self.take_share(buffer.chunk.blocks()).await;
-            self.core.buffer_pools.for_clients().readmit(&mut buffer.chunk).await;
-            self.end_slow();
+    pub(crate) async fn on_complete(&self, buffer: ClientBuffer, payload_bytes: usize) -> PooledChunk {
+        match buffer {
+            ClientBuffer::Pooled(pooled) => pooled,
+            ClientBuffer::Slow(mut slow) => {
+                let mut pooled = self.take_pooled(payload_bytes).await;
+                pooled.chunk.bytes_mut().copy_from_slice(slow.bytes_mut());
+                self.end_slow();
+                pooled
+            }
         }
     }
 
@@ -100,8 +113,12 @@ impl<'a> UploadBuffers<'a> {
         Some(prefix)
     }
 
-    async fn take_share(&self, blocks: u32) -> Option<Permit> {
-        Some(self.share.as_ref()?.memory.acquire(u64::from(blocks)).await)
+    async fn take_pooled(&self, payload_bytes: usize) -> PooledChunk {
+        let share = match &self.share {
+            Some(share) => Some(share.memory.acquire(u64::from(disk::blocks_for(payload_bytes))).await),
+            None => None,
+        };
+        PooledChunk { chunk: self.core.buffer_pools.for_clients().take(payload_bytes).await, share }
     }
 
     fn begin_slow(&self, image: ImageId) {
@@ -121,24 +138,27 @@ impl BufferSource for UploadBuffers<'_> {
     type Buffer = ClientBuffer;
 
     async fn take(&self, payload_bytes: usize) -> ClientBuffer {
-        let share = self.take_share(disk::blocks_for(payload_bytes)).await;
-        ClientBuffer { chunk: self.core.buffer_pools.for_clients().take(payload_bytes).await, share }
+        ClientBuffer::Pooled(self.take_pooled(payload_bytes).await)
     }
 
-    fn on_slow(&self, header: &FrameHeader, meta: &[u8], buffer: &mut ClientBuffer) {
+    fn on_slow(&self, header: &FrameHeader, meta: &[u8], buffer: &mut ClientBuffer, arrived_bytes: usize) {
         let (image, is_bundle) = match decode_client_request(header, meta) {
             Ok(ClientRequest::Chunk(head)) => (head.image, false),
             Ok(ClientRequest::Bundle(bundle)) => (bundle.images[0].image, true),
             _ => return,
         };
-        if !self.is_slow.get() && self.core.slow_chunks.reserve(self.caller) {
+        if let ClientBuffer::Pooled(pooled) = buffer
+            && self.core.slow_chunks.reserve(self.caller)
+            && let Ok(chunk) = SparseChunk::copy_of(&pooled.chunk, arrived_bytes)
+        {
             self.begin_slow(image);
             self.is_bundle.set(is_bundle);
-            drop((buffer.share.take(), buffer.chunk.take_permit()));
+            *buffer = ClientBuffer::Slow(chunk);
         }
     }
 
-    fn on_interrupted(&self, prefix: BodyPrefix, ClientBuffer { chunk, .. }: ClientBuffer) {
+    fn on_interrupted(&self, prefix: BodyPrefix, buffer: ClientBuffer) {
+        let ClientBuffer::Slow(chunk) = buffer else { return };
         if self.is_bundle.get() {
             return self.end_slow(); // Its images come again one by one.
         }
@@ -149,7 +169,7 @@ impl BufferSource for UploadBuffers<'_> {
     fn take_partial(&self, omitted: BodyPrefix) -> Option<ClientBuffer> {
         let (image, chunk) = self.core.slow_chunks.take_partial(self.offered.take()?, omitted)?;
         self.begin_slow(image);
-        Some(ClientBuffer { chunk, share: None })
+        Some(ClientBuffer::Slow(chunk))
     }
 }
 

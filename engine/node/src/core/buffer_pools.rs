@@ -52,7 +52,7 @@ impl BufferSource for LanePool {
 
     /// Releases the permit, since a slow or dead connection must not block the others. Its credit still bounds its
     /// memory.
-    fn on_slow(&self, _: &FrameHeader, _: &[u8], buffer: &mut ChunkBuffer) {
+    fn on_slow(&self, _: &FrameHeader, _: &[u8], buffer: &mut ChunkBuffer, _: usize) {
         drop(buffer.take_permit());
     }
 }

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::HashMap;
 
-use disk::ChunkBuffer;
+use disk::SparseChunk;
 use transport::{Notify, SendQueue};
 
 use logic::io::events::{Caller, ConnId};
@@ -29,7 +29,7 @@ struct SlowChunk {
 
 enum SlowChunkState {
     Arriving(SendQueue),
-    Interrupted { prefix: BodyPrefix, chunk: ChunkBuffer, since: Timestamp },
+    Interrupted { prefix: BodyPrefix, chunk: SparseChunk, since: Timestamp },
 }
 
 impl SlowChunk {
@@ -60,7 +60,7 @@ impl SlowChunks {
     }
 
     /// The connection ended in the middle of a chunk. Keeps what has arrived, if the chunk is in this table.
-    pub(crate) fn on_interrupted(&self, conn: ConnId, prefix: BodyPrefix, chunk: ChunkBuffer, now: Timestamp) {
+    pub(crate) fn on_interrupted(&self, conn: ConnId, prefix: BodyPrefix, chunk: SparseChunk, now: Timestamp) {
         if let Some(slow) = self.chunks.borrow_mut().get_mut(&conn) {
             slow.state = SlowChunkState::Interrupted { prefix, chunk, since: now };
         }
@@ -97,7 +97,7 @@ impl SlowChunks {
     }
 
     /// Removes the chunk of `conn`. Returns it if it has exactly what the client has `omitted`.
-    pub(crate) fn take_partial(&self, conn: ConnId, omitted: BodyPrefix) -> Option<(ImageId, ChunkBuffer)> {
+    pub(crate) fn take_partial(&self, conn: ConnId, omitted: BodyPrefix) -> Option<(ImageId, SparseChunk)> {
         let slow = self.chunks.borrow_mut().remove(&conn)?;
         match slow.state {
             SlowChunkState::Interrupted { prefix, chunk, .. } if prefix == omitted => Some((slow.image, chunk)),
