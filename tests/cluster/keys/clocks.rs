@@ -39,7 +39,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
         let leader = site.fixture.cluster.wait_ready(TIMEOUT)?.0;
         let victim = if leads { leader } else { leader % 3 + 1 };
         symlink(days.to_string(), site.clocks.path().join(victim.to_string())).map_err(problem("shift a clock"))?;
-        site.check_entrances(victim)?;
+        site.check_entrances(victim).map_err(problem(format!("n{victim} is {days} days ahead")))?;
         site.await_status(victim, days)?;
         if !leads {
             // A node does not start before its own key is valid. The others make new TLS connections to it.
@@ -47,7 +47,8 @@ pub fn run(_: bool) -> Result<String, Problem> {
             // Until it has learnt the majority's time, it judges certificates by its own clock.
             site.await_status(victim, days)?;
             eventually(|| site.check_native(victim))?;
-            site.check_entrances(victim)?;
+            site.check_entrances(victim)
+                .map_err(problem(format!("n{victim} is {days} days ahead, after a restart")))?;
         }
         fs::remove_file(site.clocks.path().join(victim.to_string())).map_err(problem("correct a clock"))?;
         if days > 0 {

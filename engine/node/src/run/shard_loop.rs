@@ -75,13 +75,16 @@ fn turn(
         if count % CLOCK_INPUTS == 0 {
             now = core.clock.now();
         }
-        if matches!(input, Input::Tick) {
+        let is_tick = matches!(input, Input::Tick);
+        if is_tick {
             core.meter.on_tick(&shard.queues(), shard.counts());
-            if core.me.core == CoreId(0) {
-                heliograph::clock::set_agreed(shard.agreed_time(core.clock.mono()));
-            }
         }
+        let had_time = shard.agreed_time(now.mono).is_some();
         shard.step(now, input.split_bundle(|whole, lengths| core.buffers.split(whole, lengths)), effects);
+        // Clients that waited for the majority's time go on at once, so TLS must not learn it a tick later.
+        if core.me.core == CoreId(0) && (is_tick || !had_time) {
+            heliograph::clock::set_agreed(shard.agreed_time(core.clock.mono()));
+        }
         yields = matches!(effects.last(), Some(Effect::Yield));
         let is_over = yields || now.mono >= deadline;
         // Effects are carried out after the whole batch, so that one flush covers all its inputs; but never later than
