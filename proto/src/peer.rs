@@ -359,6 +359,8 @@ pub enum PeerMessage {
     Ping {
         /// From a leader: the members that do not answer it.
         unreached: Vec<NodeId>,
+        /// Its sender's monotonic time, for the pong to repeat.
+        sent_us: u64,
     },
     /// Answers `Ping`.
     #[wire(kind = 0x041e)]
@@ -380,6 +382,8 @@ pub enum PeerMessage {
         packets_lost: u64,
         /// The round trip of most of its paths.
         delay_us: u64,
+        /// The ping's `sent_us`; 0 from a node that does not say.
+        pinged_us: u64,
     },
     /// A node that receives a snapshot asks for a page that its root lists.
     #[wire(kind = 0x0423, table = PageAsk)]

@@ -118,7 +118,7 @@ impl PeerMessage {
             PeerMessage::Descriptions { .. } => Ok(()),
             PeerMessage::Capacity { capacity } => node("node", capacity.node),
             PeerMessage::Compare(reported) => length("checkpoints", reported.checkpoints.len(), 0, CHECKPOINTS_MAX),
-            PeerMessage::Ping { unreached } => length("unreached", unreached.len(), 0, NODES_MAX),
+            PeerMessage::Ping { unreached, .. } => length("unreached", unreached.len(), 0, NODES_MAX),
             PeerMessage::Pong { reached, .. } => length("reached", reached.len(), 0, NODES_MAX),
             PeerMessage::Receiving { inboxes } => length("inboxes", inboxes.len(), 1, crate::limits::ACKS_MAX),
             PeerMessage::RemoteInboxesFull { receivers } => receiver_names(receivers, false),

@@ -11684,6 +11684,7 @@ impl<'a> ::flatbuffers::Follow<'a> for Ping<'a> {
 
 impl<'a> Ping<'a> {
   pub const VT_UNREACHED: ::flatbuffers::VOffsetT = 4;
+  pub const VT_SENT_US: ::flatbuffers::VOffsetT = 6;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -11695,6 +11696,7 @@ impl<'a> Ping<'a> {
     args: &'args PingArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Ping<'bldr>> {
     let mut builder = PingBuilder::new(_fbb);
+    builder.add_sent_us(args.sent_us);
     if let Some(x) = args.unreached { builder.add_unreached(x); }
     builder.finish()
   }
@@ -11707,6 +11709,13 @@ impl<'a> Ping<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Ping::VT_UNREACHED, None).unwrap()}
   }
+  #[inline]
+  pub fn sent_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Ping::VT_SENT_US, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Ping<'_> {
@@ -11716,18 +11725,21 @@ impl ::flatbuffers::Verifiable for Ping<'_> {
   ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
     v.visit_table(pos)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("unreached", Self::VT_UNREACHED, true)?
+     .visit_field::<u64>("sent_us", Self::VT_SENT_US, false)?
      .finish();
     Ok(())
   }
 }
 pub struct PingArgs<'a> {
     pub unreached: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub sent_us: u64,
 }
 impl<'a> Default for PingArgs<'a> {
   #[inline]
   fn default() -> Self {
     PingArgs {
       unreached: None, // required field
+      sent_us: 0,
     }
   }
 }
@@ -11740,6 +11752,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PingBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_unreached(&mut self, unreached: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Ping::VT_UNREACHED, unreached);
+  }
+  #[inline]
+  pub fn add_sent_us(&mut self, sent_us: u64) {
+    self.fbb_.push_slot::<u64>(Ping::VT_SENT_US, sent_us, 0);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PingBuilder<'a, 'b, A> {
@@ -11761,6 +11777,7 @@ impl ::core::fmt::Debug for Ping<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Ping");
       ds.field("unreached", &self.unreached());
+      ds.field("sent_us", &self.sent_us());
       ds.finish()
   }
 }
@@ -11901,6 +11918,7 @@ impl<'a> Pong<'a> {
   pub const VT_PACKETS_SENT: ::flatbuffers::VOffsetT = 14;
   pub const VT_PACKETS_LOST: ::flatbuffers::VOffsetT = 16;
   pub const VT_DELAY_US: ::flatbuffers::VOffsetT = 18;
+  pub const VT_PINGED_US: ::flatbuffers::VOffsetT = 20;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -11912,6 +11930,7 @@ impl<'a> Pong<'a> {
     args: &'args PongArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Pong<'bldr>> {
     let mut builder = PongBuilder::new(_fbb);
+    builder.add_pinged_us(args.pinged_us);
     builder.add_delay_us(args.delay_us);
     builder.add_packets_lost(args.packets_lost);
     builder.add_packets_sent(args.packets_sent);
@@ -11980,6 +11999,13 @@ impl<'a> Pong<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Pong::VT_DELAY_US, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn pinged_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Pong::VT_PINGED_US, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Pong<'_> {
@@ -11996,6 +12022,7 @@ impl ::flatbuffers::Verifiable for Pong<'_> {
      .visit_field::<u64>("packets_sent", Self::VT_PACKETS_SENT, false)?
      .visit_field::<u64>("packets_lost", Self::VT_PACKETS_LOST, false)?
      .visit_field::<u64>("delay_us", Self::VT_DELAY_US, false)?
+     .visit_field::<u64>("pinged_us", Self::VT_PINGED_US, false)?
      .finish();
     Ok(())
   }
@@ -12009,6 +12036,7 @@ pub struct PongArgs<'a> {
     pub packets_sent: u64,
     pub packets_lost: u64,
     pub delay_us: u64,
+    pub pinged_us: u64,
 }
 impl<'a> Default for PongArgs<'a> {
   #[inline]
@@ -12022,6 +12050,7 @@ impl<'a> Default for PongArgs<'a> {
       packets_sent: 0,
       packets_lost: 0,
       delay_us: 0,
+      pinged_us: 0,
     }
   }
 }
@@ -12064,6 +12093,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PongBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Pong::VT_DELAY_US, delay_us, 0);
   }
   #[inline]
+  pub fn add_pinged_us(&mut self, pinged_us: u64) {
+    self.fbb_.push_slot::<u64>(Pong::VT_PINGED_US, pinged_us, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PongBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PongBuilder {
@@ -12090,6 +12123,7 @@ impl ::core::fmt::Debug for Pong<'_> {
       ds.field("packets_sent", &self.packets_sent());
       ds.field("packets_lost", &self.packets_lost());
       ds.field("delay_us", &self.delay_us());
+      ds.field("pinged_us", &self.pinged_us());
       ds.finish()
   }
 }

@@ -42,7 +42,7 @@ pub(super) fn peer_messages() -> [PeerMessage; 6] {
     [
         PeerMessage::Compare(query),
         PeerMessage::Compare(answer),
-        PeerMessage::Ping { unreached: vec![NodeId(2), NodeId(3)] },
+        PeerMessage::Ping { unreached: vec![NodeId(2), NodeId(3)], sent_us: 0 },
         PeerMessage::Pong {
             reached: vec![NodeId(3)],
             peak: 0,
@@ -52,6 +52,7 @@ pub(super) fn peer_messages() -> [PeerMessage; 6] {
             packets_sent: 0,
             packets_lost: 0,
             delay_us: 0,
+            pinged_us: 0,
         },
         PeerMessage::Pong {
             reached: Vec::new(),
@@ -62,6 +63,7 @@ pub(super) fn peer_messages() -> [PeerMessage; 6] {
             packets_sent: 100,
             packets_lost: 7,
             delay_us: 0,
+            pinged_us: 0,
         },
         PeerMessage::Lag { lag_us: 0, delay_us: 80_000 },
     ]

@@ -43,7 +43,7 @@ use crate::group::membership::lags::LagReporter;
 use crate::group::membership::last_heard::LastHeard;
 use crate::group::membership::path_history::PeerReport;
 use crate::group::membership::port::PeakRates;
-use crate::group::membership::reachability::Reachability;
+use crate::group::membership::reachability::{Reachability, ReceivedPing};
 use crate::group::membership::rejoin::incarnations_in;
 use crate::group::membership::restore_detector::RestoreDetector;
 use crate::group::membership::revocations::PendingRevocations;
@@ -264,16 +264,10 @@ impl GroupMember {
             PeerMessage::Lag { lag_us, delay_us } => {
                 duties.on_lag(from.node, Duration::from_micros(lag_us), Duration::from_micros(delay_us), cx.now);
             }
-            PeerMessage::Ping { unreached } => {
+            PeerMessage::Ping { unreached, sent_us } => {
                 let report = self.lag_reporter.paths.report_for(from.node, cx.now.mono);
-                reachability.on_ping(
-                    cx,
-                    from.node,
-                    unreached,
-                    manager.can_lead(),
-                    report,
-                    self.clocks.reading(cx.machine_now),
-                );
+                let ping = ReceivedPing { from: from.node, missing: unreached, sent_us };
+                reachability.on_ping(cx, ping, manager.can_lead(), report, self.clocks.reading(cx.machine_now));
             }
             PeerMessage::Pong {
                 reached,
@@ -284,6 +278,7 @@ impl GroupMember {
                 packets_sent,
                 packets_lost,
                 delay_us,
+                pinged_us,
             } => {
                 let voters = ClockVoters::new(cx, manager.voters());
                 self.clocks.on_reading(voters, from.node, clock.unwrap_or_default(), cx.now.mono);
@@ -291,7 +286,9 @@ impl GroupMember {
                 let packets = PacketCounts { sent: packets_sent, lost: packets_lost };
                 let delay = Duration::from_micros(delay_us);
                 self.lag_reporter.paths.on_pong(from.node, PeerReport { peaks, is_port_full, packets, delay });
-                if reachability.on_pong(from.node, &reached, cx.now.mono) && !Mutant::CutLeaderStays.is_planted() {
+                if reachability.on_pong(from.node, &reached, pinged_us, cx.now.mono)
+                    && !Mutant::CutLeaderStays.is_planted()
+                {
                     manager.transfer_to(from.node);
                 }
             }

@@ -128,6 +128,19 @@ impl Run {
         self.settle();
     }
 
+    /// Every pong arrives after the next ping has left, and one node is a little further away than the others.
+    pub fn late_pongs_mark_nobody(&mut self) {
+        let leader = self.set_up_cameras(1);
+        self.world.lines.nodes.delay = Duration::from_millis(255);
+        self.world.impair(leader, Impairment { delay: Duration::from_millis(60), ..Impairment::default() });
+        self.cut_all_power(self.world.now); // A node remembers its shortest round trips.
+        self.pass(2 * REACTION_TIME);
+        assert_eq!((self.world.checks.marked_far, self.world.checks.marked_slow), (0, 0));
+        self.world.lines.nodes.delay = Duration::ZERO;
+        self.world.heal_network();
+        self.settle();
+    }
+
     /// A node is cut off once, under load.
     pub fn one_outage_marks_nobody(&mut self) {
         let leader = self.set_up_cameras(1);

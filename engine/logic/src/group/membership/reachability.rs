@@ -36,8 +36,6 @@ const ALL_PAIRS_MAX: usize = 16;
 const PROBES_MAX: usize = 64;
 /// No pings are added between the rounds while this many are unanswered.
 const UNANSWERED_MAX: usize = 16;
-/// The pongs of added pings are expected for this many rounds.
-const ADDED_PING_ROUNDS: u8 = 3;
 
 /// Pings other nodes, to detect partial partitions.
 #[derive(Debug, Default)]
@@ -56,9 +54,16 @@ struct PingState {
     better: u8,
     /// When the pings were sent that it has not answered, the oldest first.
     unanswered: VecDeque<Timestamp>,
-    /// Rounds for which each pong answers only one ping. Otherwise it answers all, since some may have been lost.
-    added_ping_rounds: u8,
     round_trip: Option<Duration>,
+}
+
+/// Another node's ping.
+#[derive(Debug)]
+pub(crate) struct ReceivedPing {
+    pub from: NodeId,
+    /// If its sender leads, the nodes that it does not reach.
+    pub missing: Vec<NodeId>,
+    pub sent_us: u64,
 }
 
 impl Reachability {
@@ -118,7 +123,6 @@ impl Reachability {
             if probe.unanswered.len() < UNANSWERED_MAX {
                 probe.unanswered.push_back(cx.now.mono);
             }
-            probe.added_ping_rounds = probe.added_ping_rounds.saturating_sub(1);
             probe.suspect_rounds = probe.suspect_rounds.saturating_sub(1);
         }
         if leads(cx) && !self.unreached.is_empty() {
@@ -132,8 +136,7 @@ impl Reachability {
         }
     }
 
-    /// Pings these nodes between the rounds. Pongs have no number, but come in order. If a connection breaks and loses
-    /// some, the round trips seem longer until these pings end; `PathSample` also has TCP's, and takes the lower one.
+    /// Pings these nodes between the rounds.
     pub fn ping_again(&mut self, cx: &mut Context<'_>, nodes: &[NodeId]) {
         if !self.unreached.is_empty() {
             return; // `BETTER_MIN` counts on the pause between two pongs.
@@ -145,18 +148,16 @@ impl Reachability {
                 && probe.unanswered.back() != Some(&cx.now.mono)
             {
                 probe.unanswered.push_back(cx.now.mono);
-                probe.added_ping_rounds = ADDED_PING_ROUNDS;
                 self.ping(cx, node);
             }
         }
     }
 
-    /// Answers a ping. If the sender leads, `missing` has the nodes that it does not reach.
+    /// Answers a ping.
     pub fn on_ping(
         &mut self,
         cx: &mut Context<'_>,
-        from: NodeId,
-        mut missing: Vec<NodeId>,
+        ReceivedPing { from, mut missing, sent_us }: ReceivedPing,
         can_lead: bool,
         report: PeerReport,
         clock: ClockReading,
@@ -179,6 +180,7 @@ impl Reachability {
             packets_sent: packets.sent,
             packets_lost: packets.lost,
             delay_us: micros(delay),
+            pinged_us: sent_us,
         };
         cx.send(group_address(from), pong);
         if self.unreached.contains(&from) {
@@ -187,15 +189,15 @@ impl Reachability {
     }
 
     /// Handles a pong. Returns whether its sender should lead, because it reaches more nodes.
-    pub fn on_pong(&mut self, from: NodeId, reached: &[NodeId], now: Timestamp) -> bool {
+    pub fn on_pong(&mut self, from: NodeId, reached: &[NodeId], pinged_us: u64, now: Timestamp) -> bool {
         let is_back = self.unreached.contains(&from);
         self.on_answer(from);
         let Some(probe) = self.probes.get_mut(&from) else { return false };
-        if let Some(pinged_at) = probe.unanswered.pop_front() {
+        // A pong that names no ping is taken for the oldest, so that a round trip never seems shorter than it is.
+        let named = Some(Timestamp::from_micros(pinged_us)).filter(|_| pinged_us > 0);
+        if let Some(pinged_at) = named.or(probe.unanswered.front().copied()) {
             probe.round_trip = if is_back { None } else { Some(now - pinged_at) };
-        }
-        if is_back || probe.added_ping_rounds == 0 {
-            probe.unanswered.clear();
+            probe.unanswered.retain(|sent_at| *sent_at > pinged_at && !is_back);
         }
         let is_better = reached.iter().any(|node| self.unreached.contains(node));
         probe.better = if is_better { probe.better.saturating_add(1) } else { 0 };
@@ -214,7 +216,7 @@ impl Reachability {
 
     fn ping(&self, cx: &mut Context<'_>, node: NodeId) {
         let unreached = if leads(cx) { self.unreached.iter().copied().collect() } else { Vec::new() };
-        cx.send(group_address(node), PeerMessage::Ping { unreached });
+        cx.send(group_address(node), PeerMessage::Ping { unreached, sent_us: cx.now.mono.as_micros() });
     }
 }
 
