@@ -25,6 +25,9 @@ use crate::io::limits::{
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 
+/// A suspect whose reports stop stays one for this long. The worse its paths are, the longer they hold reports up.
+const SUSPECT_SILENCE_MAX: Duration = Duration::from_secs(10);
+
 /// Which flag of a member a detector decides.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Mark {
@@ -39,13 +42,20 @@ pub(super) struct SlowNodeDetector {
     mark: Mark,
     /// The last report, and when it came; nodes without one have no lag.
     lags: SmallMap<NodeId, (Duration, Timestamp)>,
-    /// For nodes whose measured speed contradicts the ring: whether they seem slow, and since when.
-    pending_verdicts: SmallMap<NodeId, (bool, Timestamp)>,
+    /// For nodes whose measured speed contradicts the ring.
+    pending_verdicts: SmallMap<NodeId, PendingVerdict>,
     /// Each node's last probation, and when that ended.
     recovered: SmallMap<NodeId, (Duration, Timestamp)>,
     check_due: Timestamp,
     /// When the next probe is due.
     probe_due: Timestamp,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct PendingVerdict {
+    is_slow: bool,
+    since: Timestamp,
+    confirmed_at: Timestamp,
 }
 
 impl Mark {
@@ -120,14 +130,21 @@ impl SlowNodeDetector {
         // Long pauses make a node count as down now and then. That is no recovery.
         for member in ring.members().iter().filter(|member| member.up || !mark.is_on(member)) {
             let node = member.node;
+            // Silence neither confirms a suspicion nor refutes it: a node that has recovered says so.
+            let suspicion = before.get(&node).filter(|pending| pending.is_slow && !self.lags.contains_key(&node));
+            if let Some(pending) = suspicion.filter(|pending| now < pending.confirmed_at + SUSPECT_SILENCE_MAX) {
+                self.pending_verdicts.insert(node, *pending);
+                continue;
+            }
             let slow = self.seems_slow(member, &lags);
             if slow == mark.is_on(member) || slow && marks_left == 0 {
                 continue;
             }
-            let since = before.get(&node).filter(|(due, _)| *due == slow).map_or(now, |(_, since)| *since);
+            let since =
+                before.get(&node).filter(|pending| pending.is_slow == slow).map_or(now, |pending| pending.since);
             let wait = if slow { mark.wait() } else { self.probation(node) };
             if now < since + wait {
-                self.pending_verdicts.insert(node, (slow, since));
+                self.pending_verdicts.insert(node, PendingVerdict { is_slow: slow, since, confirmed_at: now });
                 continue;
             }
             if slow {
@@ -138,7 +155,7 @@ impl SlowNodeDetector {
             records.push(mark.announce(member, slow, self.lag(node)));
         }
         // A disk shows its speed only when it writes.
-        let has_suspect = self.pending_verdicts.values().any(|(slow, _)| *slow);
+        let has_suspect = self.pending_verdicts.values().any(|pending| pending.is_slow);
         if mark == Mark::Slow && (has_suspect || now >= self.probe_due && up().any(|member| member.slow)) {
             self.probe_due = now + SLOW_PROBE_INTERVAL;
             records.push(RecordBody::Probe { payload: Vec::new() });
@@ -175,32 +192,50 @@ mod tests {
     use super::*;
     use crate::io::limits::TICK;
 
-    /// The nodes report these lags in milliseconds, each list for so many seconds. Compares the verdicts and their
-    /// seconds.
-    fn check(phases: &[(u64, &[u64])], expected: &str) {
-        let members = (1..=phases[0].1.len() as u64).map(NodeId).map(Member::new).collect();
-        let mut ring = Ring::new(RingEpoch(1), members);
-        let mut detector = SlowNodeDetector::new(Mark::Slow);
-        let mut now = Now::default();
-        let mut verdicts = Vec::new();
-        let ticks =
-            phases.iter().flat_map(|&(seconds, lags)| (0..seconds * 1_000_000 / micros(TICK)).map(move |_| lags));
-        for lags_ms in ticks {
-            for (node, ms) in (1..).zip(lags_ms) {
-                detector.on_lag(NodeId(node), Duration::from_micros(ms.saturating_mul(1000)), now)
-            }
-            for record in detector.on_tick(&ring, now) {
-                let RecordBody::Slow { node, slow, .. } = record else { continue };
-                ring = ring.with(RingEpoch(2), Member { slow, ..Member::new(node) });
-                verdicts.push(format!(
-                    "{node} {} at {}",
-                    if slow { "slow" } else { "fast" },
-                    (now.mono - Timestamp::ZERO).as_secs()
-                ));
-            }
-            now.mono += TICK;
+    /// In place of a lag: no report arrives.
+    const SILENT: u64 = u64::MAX - 1;
+
+    /// A detector, and its verdicts with their seconds.
+    struct Detection {
+        detector: SlowNodeDetector,
+        ring: Ring,
+        now: Now,
+        verdicts: Vec<String>,
+    }
+
+    impl Detection {
+        fn new(nodes: usize) -> Detection {
+            let ring = Ring::new(RingEpoch(1), (1..=nodes as u64).map(NodeId).map(Member::new).collect());
+            Detection { detector: SlowNodeDetector::new(Mark::Slow), ring, now: Now::default(), verdicts: Vec::new() }
         }
-        assert_eq!(verdicts.join(", "), expected, "{phases:?}");
+
+        fn report_once(&mut self, node: u64, lag_ms: u64) {
+            self.detector.on_lag(NodeId(node), Duration::from_micros(lag_ms.saturating_mul(1000)), self.now);
+        }
+
+        /// The nodes report these lags in milliseconds, each list for so many seconds.
+        fn run(&mut self, phases: &[(u64, &[u64])]) {
+            let ticks =
+                phases.iter().flat_map(|&(seconds, lags)| (0..seconds * 1_000_000 / micros(TICK)).map(move |_| lags));
+            for lags_ms in ticks {
+                for (node, &ms) in (1..).zip(lags_ms).filter(|(_, ms)| **ms != SILENT) {
+                    self.report_once(node, ms);
+                }
+                for record in self.detector.on_tick(&self.ring, self.now) {
+                    let RecordBody::Slow { node, slow, .. } = record else { continue };
+                    self.ring = self.ring.with(RingEpoch(2), Member { slow, ..Member::new(node) });
+                    let seconds = (self.now.mono - Timestamp::ZERO).as_secs();
+                    self.verdicts.push(format!("{node} {} at {seconds}", if slow { "slow" } else { "fast" }));
+                }
+                self.now.mono += TICK;
+            }
+        }
+    }
+
+    fn check(phases: &[(u64, &[u64])], expected: &str) {
+        let mut detection = Detection::new(phases[0].1.len());
+        detection.run(phases);
+        assert_eq!(detection.verdicts.join(", "), expected, "{phases:?}");
     }
 
     #[test]
@@ -211,6 +246,25 @@ mod tests {
         check(&[(1, &[0, 900, 0]), (1, &[0, 0, 0]), (1, &[0, 900, 0]), (5, &[0, 0, 0])], "");
         for lags in [&[0, 29, 0][..], &[100, 100, 100], &[40, 150, 40], &[0, 100, 100], &[0, 100], &[100]] {
             check(&[(30, lags)], "");
+        }
+    }
+
+    #[test]
+    fn reports_that_are_held_up_do_not_clear_a_suspect() {
+        let (silent, fast): (&[u64], &[u64]) = (&[0, SILENT, 0], &[0, 0, 0]);
+        let mut detector = Detection::new(3);
+        detector.report_once(2, 100);
+        detector.run(&[(4, silent)]);
+        assert_eq!(detector.verdicts, [""; 0], "silence alone marks nobody");
+        detector.run(&[(1, &[0, 100, 0])]);
+        assert_eq!(detector.verdicts, ["n2 slow at 4"]);
+
+        for between in [&[(4, silent), (1, fast)][..], &[(12, silent)]] {
+            let mut detector = Detection::new(3);
+            detector.report_once(2, 100);
+            detector.run(between);
+            detector.run(&[(1, &[0, 100, 0])]);
+            assert_eq!(detector.verdicts, [""; 0], "{between:?}");
         }
     }
 
