@@ -121,8 +121,18 @@ fn camera_leaves_a_far_node_that_loses_a_few_packets() {
 /// This seed draws such a node.
 #[test]
 fn far_node_that_loses_a_few_packets_is_found_in_a_busy_world() {
+    busy_world(5_003_400);
+}
+
+/// This seed draws a leader that loses a quarter of its packets, so that its reports arrive seconds apart.
+#[test]
+fn node_whose_reports_are_held_up_is_found_in_a_busy_world() {
+    busy_world(44_406_253);
+}
+
+fn busy_world(seed: u64) {
     let all = RunLimits { unequal: true, volumes: true, pools: true, visitors: true, ..RunLimits::FULL };
-    if let Err(failure) = try_run(5_003_400, RunLimits { history: true, bundles: true, order: true, ..all }) {
+    if let Err(failure) = try_run(seed, RunLimits { history: true, bundles: true, order: true, ..all }) {
         panic!("{}", failure.text);
     }
 }
@@ -200,8 +210,15 @@ fn keys_only_queue() {
 }
 
 #[test]
+fn late_pongs_mark_nobody() {
+    run(1).late_pongs_mark_nobody();
+}
+
+#[test]
 fn crowd_only_queues() {
-    run(3).crowd_only_queues();
+    for seed in 2..=4 {
+        run(seed).crowd_only_queues();
+    }
 }
 
 #[test]

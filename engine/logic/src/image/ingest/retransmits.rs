@@ -6,7 +6,7 @@
 //! two immediate retransmissions. As in TCP's slow start, they double with each round trip while they help.
 //!
 //! With many connections, all images are at a front. While some are being accepted, the others are probably only
-//! queued, so a core then retransmits few, the oldest first.
+//! queued, so a core then retransmits few, the oldest first. One whose bytes wait behind a moving backlog waits longer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,9 +18,13 @@ use super::upload::IngestUpload;
 use crate::io::context::Context;
 use crate::io::events::{ConnId, Now};
 use crate::io::limits::{
-    FRONT_UPLOADS, QUIET_TIME_MAX, RETRANSMIT_SPACING, RETRANSMIT_TIMEOUT, RETRANSMITS_EARNED, RETRANSMITS_PER_TICK,
+    FRONT_UPLOADS, INTENT_TTL, QUIET_TIME_MAX, REQUEST_RETRY, RETRANSMIT_SPACING, RETRANSMIT_TIMEOUT,
+    RETRANSMITS_EARNED, RETRANSMITS_PER_TICK,
 };
 use crate::io::mutant::Mutant;
+
+/// How long an upload behind a moving backlog does not retransmit. It ends before the leader forgets the intent.
+const BACKLOG_PATIENCE: Duration = INTENT_TTL.saturating_sub(REQUEST_RETRY.saturating_mul(2));
 
 /// Chooses the waiting uploads that retransmit their requests.
 #[derive(Debug, Default)]
@@ -79,8 +83,11 @@ impl Retransmits {
             }
             let is_quiet = upload.is_quiet(cx.now);
             let is_expiring = cx.now.mono >= upload.retransmitted_at + quiet_max;
+            let is_queued = upload.is_behind_backlog(cx) && cx.now.mono < upload.retransmitted_at + BACKLOG_PATIENCE;
             if is_expiring && !Mutant::QuietIsAbandoned.is_planted() || Mutant::AllRepeat.is_planted() {
                 upload.retransmit(cx);
+            } else if is_flowing && is_queued {
+                continue;
             } else if is_quiet && let Some(left @ 1..) = earned.get_mut(&upload.conn) {
                 *left -= 1;
                 upload.retransmit(cx);

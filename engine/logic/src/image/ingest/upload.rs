@@ -491,6 +491,14 @@ impl IngestUpload {
             || cx.requests.age(cx.now, self.request) >= REQUEST_RETRY
     }
 
+    /// Whether its bytes probably still queue on their way to a holder, behind others that are moving.
+    pub fn is_behind_backlog(&self, cx: &Context<'_>) -> bool {
+        let is_queued = |replica: &Replica| {
+            replica.completed_at.is_none() && cx.lanes.is_moving(replica.address, Lane::Store, cx.now)
+        };
+        self.is_sent() && self.replicas.iter().any(is_queued)
+    }
+
     /// Whether the leader was asked so long ago that it forgets the request, or is about to.
     pub fn is_intent_expiring(&self, cx: &Context<'_>) -> bool {
         cx.requests.age(cx.now, self.request) + REQUEST_RETRY >= INTENT_TTL && !cx.requests.is_deferred(self.request)
