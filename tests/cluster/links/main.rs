@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -32,6 +32,9 @@ const DELIVERY_TIMEOUT: Duration = cluster::timeout::TIMEOUT.saturating_mul(3);
 const RECEIVER: &str = "gallery";
 /// Images that each cluster has under way.
 const IN_FLIGHT: usize = 12;
+/// What each cluster sends whenever a node is about to end or start. All images stay in memory and on disk until the
+/// end, so a fast machine could not hold what senders without a limit send.
+const BURST: usize = 30;
 /// A cluster is down for this long: longer than every time-out of a link.
 const OUTAGE: Duration = Duration::from_secs(12);
 
@@ -58,6 +61,21 @@ const FULL: [Topology; 4] = [
         outages: 2,
     },
 ];
+
+/// Tells the senders how far to go.
+#[derive(Default)]
+struct Pace {
+    images_due: AtomicUsize,
+    is_over: AtomicBool,
+}
+
+impl Pace {
+    /// Begins a burst, and returns in the middle of it.
+    fn burst(&self, random: &mut Random) {
+        self.images_due.fetch_add(BURST, Ordering::Relaxed);
+        thread::sleep(Duration::from_millis(random.between(5, 80)));
+    }
+}
 
 fn main() -> ExitCode {
     let runner = Runner::parse();
@@ -90,20 +108,20 @@ fn run(topology: &Topology) -> Result<Completion, Problem> {
     }
     // One for each sending cluster: only images of one sender have an order.
     let ledgers: Vec<Arc<Mutex<Ledger>>> = (0..count).map(|_| Arc::default()).collect();
-    let is_over = Arc::new(AtomicBool::new(false));
+    let pace = Arc::new(Pace::default());
     let senders: Vec<_> = (0..count)
         .map(|from| {
             let targets = topology.links.iter().filter(|link| link.0 == from).map(|link| link.1).collect();
             let sender =
                 Sender::connect(clusters[from].options(Routing::Home, DELIVERY_TIMEOUT), &format!("camera{from}"));
             let ledger = ledgers[from].clone();
-            let is_over = is_over.clone();
+            let pace = pace.clone();
             let sender = sender.map_err(problem("connect a sender"))?;
-            Ok(thread::spawn(move || send(&sender, from, targets, &ledger, &is_over)))
+            Ok(thread::spawn(move || send(&sender, from, targets, &ledger, &pace)))
         })
         .collect::<Result<_, Problem>>()?;
-    let kills = kill_nodes(&mut clusters, topology)?;
-    is_over.store(true, Ordering::Relaxed);
+    let kills = kill_nodes(&mut clusters, topology, &pace)?;
+    pace.is_over.store(true, Ordering::Relaxed);
     let mut images = 0;
     for sender in senders {
         images += sender.join().map_err(|_| Problem("a sender panicked".into()))??;
@@ -142,7 +160,7 @@ fn send(
     from: usize,
     targets: Vec<usize>,
     ledger: &Mutex<Ledger>,
-    is_over: &AtomicBool,
+    pace: &Pace,
 ) -> Result<usize, Problem> {
     let named = |to: &usize| (name_of(*to), format!("{RECEIVER}@{}", name_of(*to)));
     let (mut keys, mut receivers): (Vec<String>, Vec<String>) = targets.iter().map(named).unzip();
@@ -155,7 +173,12 @@ fn send(
         Ok::<(), Problem>(())
     };
     let mut count = 0;
-    while !is_over.load(Ordering::Relaxed) {
+    while !pace.is_over.load(Ordering::Relaxed) {
+        if count >= pace.images_due.load(Ordering::Relaxed) {
+            in_flight.drain(..).try_for_each(settle)?;
+            thread::sleep(Duration::from_millis(2));
+            continue;
+        }
         let length = if count % 40 == 39 { 3 << 20 } else { 100 + count * 7919 % 120_000 };
         let name = format!("{from}-{count}");
         let bytes = bytes_of((from * 1_000_000 + count) as u64, length);
@@ -174,7 +197,7 @@ fn send(
 }
 
 /// Kills nodes and starts them again. At the end all run.
-fn kill_nodes(clusters: &mut [Cluster], topology: &Topology) -> Result<usize, Problem> {
+fn kill_nodes(clusters: &mut [Cluster], topology: &Topology, pace: &Pace) -> Result<usize, Problem> {
     let mut random = Random::new(std::process::id().into(), topology.name);
     let start = Instant::now();
     let mut kills = 0;
@@ -186,8 +209,10 @@ fn kill_nodes(clusters: &mut [Cluster], topology: &Topology) -> Result<usize, Pr
         if outages < topology.outages && start.elapsed() >= share * (outages as u32 + 1) {
             outages += 1;
             let all = cluster.running();
+            pace.burst(&mut random);
             cluster.kill_together(&all)?;
             thread::sleep(OUTAGE);
+            pace.burst(&mut random);
             cluster.start_all()?;
         } else {
             let victim = match random.between(0, 2) {
@@ -195,8 +220,10 @@ fn kill_nodes(clusters: &mut [Cluster], topology: &Topology) -> Result<usize, Pr
                 1 => relaying(cluster).unwrap_or(1),
                 _ => random.between(1, 3),
             };
+            pace.burst(&mut random);
             cluster.kill(victim)?;
             thread::sleep(Duration::from_millis(random.between(200, 2700)));
+            pace.burst(&mut random);
             cluster.start_node(victim)?;
             kills += 1;
         }
