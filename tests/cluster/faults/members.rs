@@ -2,9 +2,11 @@
 //! drained and removed, move, and are killed while all this happens.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster::ledger::{bytes_of, receive_some};
 use cluster::timeout::LONG_TIMEOUT;
+use cluster::wait::wait_for;
 use cluster::{Cluster, Ledger, Problem, ensure, problem};
 use heliograph::{Client, Image, MemorySource, Routing, Sender};
 use proto::cluster_change::{ClusterChange, LeaveMode, SeatChange};
@@ -133,8 +135,25 @@ fn remove(case: &mut Case, cluster: &mut Cluster, node: u64) -> Result<(), Probl
         case.pass(0, 300)?;
         kill_one(case, cluster, &[node])?;
     }
+    wait_drained(cluster, node)?;
     let status = cluster.wait_ended(node, LONG_TIMEOUT)?;
     ensure(status.success(), || format!("removed node {node} ended with {status}"))
+}
+
+/// Copies give way to the load, and a node has more of them the longer the test runs. So the timeout is for each quarter
+/// of those that are left.
+fn wait_drained(cluster: &mut Cluster, node: u64) -> Result<(), Problem> {
+    let witness = cluster.running().into_iter().find(|other| *other != node).expect("several nodes run");
+    let mut left = u64::MAX;
+    while left > 0 {
+        left = wait_for("fewer images lack a copy", LONG_TIMEOUT, Duration::from_millis(200), || {
+            Ok(cluster.status(witness).and_then(|status| {
+                let now = status.under_replicated;
+                ensure(now <= left - left.div_ceil(4), || format!("{now}, after {left}")).map(|()| now)
+            }))
+        })?;
+    }
+    Ok(())
 }
 
 /// Commands may be repeated until they are confirmed.

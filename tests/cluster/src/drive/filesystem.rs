@@ -15,8 +15,8 @@ const XFS_BYTES_MIN: u64 = 300 << 20;
 const XFS_OWN_BYTES: u64 = 96 << 20;
 /// The size of an XFS's blocks, and what `format` tells it that its drive writes atomically.
 const XFS_SECTOR_BYTES: u64 = 4096;
-/// Inodes of an ext4: a node makes a few dozen files. The default would take seconds to write.
-const INODES: &str = "4096";
+/// An ext4 gets this many inodes, and one more for each MiB. The default would take seconds to write.
+const INODES_MIN: u64 = 4096;
 
 /// The filesystem that `HELIO_FILESYSTEM` asks for, if any.
 pub fn chosen() -> Option<&'static str> {
@@ -44,11 +44,12 @@ pub(super) fn atomic_unit(kind: &str, sector: u64) -> u64 {
 /// Makes a sparse file with an empty filesystem, which has space for about `bytes`, or more.
 pub fn format(kind: &str, file: &Path, bytes: u64) -> Result<(), Problem> {
     let sectors = format!("size={XFS_SECTOR_BYTES}");
+    let inodes = (INODES_MIN + (bytes >> 20)).to_string();
     let (bytes, options): (u64, &[&str]) = match kind {
         "xfs" => (XFS_BYTES_MIN.max(bytes + XFS_OWN_BYTES), &["-f", "-K", "-s", &sectors]),
         _ => (
             bytes,
-            &["-F", "-b", "4096", "-m", "0", "-N", INODES, "-E", "lazy_itable_init=0,lazy_journal_init=0,nodiscard"],
+            &["-F", "-b", "4096", "-m", "0", "-N", &inodes, "-E", "lazy_itable_init=0,lazy_journal_init=0,nodiscard"],
         ),
     };
     File::create(file)
