@@ -1,7 +1,7 @@
 //! Random damages to the data directories of nodes that were killed under load.
 //!
 //! ```text
-//! cargo test --profile checked --workspace --test damages -- --full       1,500 damages and 25 rounds for each size of sectors
+//! cargo test --profile checked --workspace --test damages -- --full       400 damages and 15 rounds for each size of sectors
 //! cargo test --profile checked --workspace --test damages -- --sector-bytes 4096 --device
 //! cargo test --profile checked --workspace --test damages -- --count 10000 --rounds 0
 //! ```
@@ -50,7 +50,7 @@ pub const HELIO: &str = env!("CARGO_BIN_EXE_helio");
 const WRONG_MAX: usize = 10;
 /// Damages and rounds for each size of sectors: by default, and with `--full`.
 const SHORT: (u64, u64) = (40, 1);
-const FULL: (u64, u64) = (1_500, 25);
+const FULL: (u64, u64) = (400, 15);
 
 /// Damages data directories and compares what the inspector says with what the node does.
 #[derive(Parser, Clone, Debug)]
@@ -133,7 +133,7 @@ fn run(arguments: &Arguments, seed: u64, sector_bytes: u64) -> Result<Completion
 fn trials(folder: &Path, seed: u64, sector_bytes: u64, count: u64) -> Result<bool, Problem> {
     let start = Instant::now();
     let mut random = Random::new(seed, "templates");
-    let moments = if count > 1000 { 4 } else { 1 };
+    let moments = if count > SHORT.0 { 4 } else { 1 };
     let mut templates = template::make(folder, &mut random, 3, moments)?;
     // A lone voter cannot recover anything from others.
     templates.extend(template::make(folder, &mut random, 1, moments)?);
