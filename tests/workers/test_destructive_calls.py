@@ -42,7 +42,7 @@ HARMLESS = [
     r"POST /v1/(batch/)?images(/described|/after/\{image})?",
     r"\w+ /v1/(uploads|sign-in).*",
     r"PUT /v1/inboxes/\{name}",
-    r"POST /v1/inboxes/\{name}/(claim|replay)",
+    r"POST /v1/inboxes/\{name}/(claim|replay|standby)",
     r"(PUT|POST) /v1/pools/\{name}/leases/\{lease}(/renew|/back)?",
     r"POST /v1/pools/.*/(retry|results?|forward|outputs(/\{number})?)(/described)?",
 ]

@@ -126,10 +126,11 @@ fn open(arguments: &WorkArguments, options: &Options, first: Option<&Worker>) ->
     if !arguments.sends() {
         return Ok(worker);
     }
-    if first.is_none() && !arguments.outputs_to.is_empty() {
+    let local = Vec::from_iter(arguments.outputs_to.iter().filter(|name| !is_remote(name)).cloned());
+    if first.is_none() && !local.is_empty() {
         // A mistyped name would fail one image after another.
         let mut client = Client::new(Options { cluster: worker.cluster(), ..options.clone() })?;
-        client.seals(&Vec::from_iter(arguments.outputs_to.iter().filter(|name| !is_remote(name)).cloned()))?;
+        client.seals(&local)?;
     }
     let own = options.key.as_ref().and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
     let sender = arguments.from.clone().or(own).unwrap_or_else(|| arguments.name.clone());
