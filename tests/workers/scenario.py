@@ -157,12 +157,16 @@ class Scenario:
             self.cluster.request("POST", "images", content or name.encode(), **query)
 
     def send_alone(self, *names):
-        """Fills an idle pool with images that even a batch handler leases alone, since they were in a batch that failed."""
+        """Fills an idle pool with images that even a batch handler leases alone."""
         self.send(*names)
+        self.keep_apart(len(names))
+
+    def keep_apart(self, count):
+        """Makes a batch handler lease each of the pool's images alone, since they were in a batch that failed."""
         if self.batch:
             lease = f"pools/{self.pool}/leases/{secrets.token_hex(8)}"
-            self.cluster.request("PUT", lease, batch=len(names))
-            self.cluster.request("POST", f"{lease}/back", inbox=self.cluster.page(self.pool)["inbox"], batch=len(names), how="failed")
+            self.cluster.request("PUT", lease, batch=count)
+            self.cluster.request("POST", f"{lease}/back", inbox=self.cluster.page(self.pool)["inbox"], batch=count, how="failed")
 
     def release(self, *tags):
         for tag in tags:

@@ -103,6 +103,7 @@ def test_fifty_cameras_keep_their_order_through_kills_of_workers_and_leaders(sce
 def test_worker_that_has_lost_its_key_cannot_finish_out_of_turn(scenario):
     order(scenario, attempts=2, lease_ms=LEASE_MS)
     send(scenario, "a0.wait", "a1")
+    scenario.keep_apart(2)
     frozen = scenario.start(always=".turn")
     scenario.begun("a0")
     frozen.send_signal(signal.SIGSTOP)
@@ -145,6 +146,7 @@ def test_key_stays_with_its_worker(scenario):
 def test_stuck_key_holds_up_no_other(scenario):
     order(scenario)
     send(scenario, "a0.wait", "a1", *frames("b", 3))
+    scenario.keep_apart(5)
     scenario.start(jobs=2)
     scenario.done(*frames("b", 3))
     equal(scenario.calls("a1"), [])
