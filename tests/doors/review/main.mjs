@@ -2,7 +2,7 @@
 //
 //   node main.mjs HELIO IMAGES OUT CHROMIUM [PART...]
 //
-// It needs playwright-core and axe-core; tests/doors/run installs them.
+// It needs playwright-core and axe-core; `run` installs them.
 
 import assert from "node:assert/strict";
 import * as correcting from "./correcting.mjs";
