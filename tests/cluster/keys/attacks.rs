@@ -221,7 +221,12 @@ fn promise() -> Vec<u8> {
     bytes
 }
 
-fn wires(fixture: &Fixture, is_on: &AtomicBool, count: usize, then: &[u8]) -> Result<(Vec<Wire>, usize), Problem> {
+fn wires(
+    fixture: &Fixture,
+    count: usize,
+    then: &[u8],
+    goes_on: impl Fn() -> bool,
+) -> Result<(Vec<Wire>, usize), Problem> {
     let credentials = Credentials::load(&fixture.file("attacker.pem")).map_err(problem("the attacker's key"))?;
     let hello = ClientRequest::Hello {
         version_min: PROTOCOL_VERSION_MIN,
@@ -236,7 +241,7 @@ fn wires(fixture: &Fixture, is_on: &AtomicBool, count: usize, then: &[u8]) -> Re
     let mut open = Vec::new();
     let mut refused = 0;
     for number in 0..count {
-        if !is_on.load(Ordering::Relaxed) {
+        if !goes_on() {
             break;
         }
         let address = &fixture.cluster.address(1 + number as u64 % 3).client;
@@ -245,19 +250,26 @@ fn wires(fixture: &Fixture, is_on: &AtomicBool, count: usize, then: &[u8]) -> Re
             Err(_) => refused += 1,
         }
     }
-    while is_on.load(Ordering::Relaxed) {
-        thread::sleep(Duration::from_millis(20));
-    }
     Ok((open, refused))
 }
 
+fn hold(is_on: &AtomicBool) {
+    while is_on.load(Ordering::Relaxed) {
+        thread::sleep(Duration::from_millis(20));
+    }
+}
+
 fn promise_chunks(fixture: &Fixture, is_on: &AtomicBool) -> Result<String, Problem> {
-    let (open, refused) = wires(fixture, is_on, 780, &promise())?;
+    // All are opened even on a busy machine, and stay until the nodes count their chunks as slow.
+    let (open, refused) = wires(fixture, 780, &promise(), || true)?;
+    thread::sleep(WATCH);
+    hold(is_on);
     Ok(format!("{} connections, {refused} refused", open.len()))
 }
 
 fn idle(fixture: &Fixture, is_on: &AtomicBool) -> Result<String, Problem> {
-    let (open, refused) = wires(fixture, is_on, 5000, &[])?;
+    let (open, refused) = wires(fixture, 5000, &[], || is_on.load(Ordering::Relaxed))?;
+    hold(is_on);
     // The victim can still begin anew.
     let victim =
         Sender::connect(fixture.options(&fixture.file("victim.pem")), "victim").map_err(problem("a new session"))?;
@@ -316,9 +328,7 @@ fn hoard(fixture: &Fixture, is_on: &AtomicBool) -> Result<String, Problem> {
         (opened, held)
     };
     let held: Vec<_> = names.iter().map(open).collect();
-    while is_on.load(Ordering::Relaxed) {
-        thread::sleep(Duration::from_millis(20));
-    }
+    hold(is_on);
     Ok(format!("{} inboxes", held.iter().map(|(opened, _)| opened).sum::<usize>() / 3))
 }
 
