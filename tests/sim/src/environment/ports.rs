@@ -2,6 +2,9 @@
 //!
 //! A connection that was idle goes first, since the queue of a real port is short. A message waits at one port only:
 //! that of its target if that is limited, or else that of its source. Replies to clients are free.
+//!
+//! A node paces a crowd of senders, so that they leave room for its control lanes (`transport::intake`). Here those lanes
+//! then go first.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -20,6 +23,8 @@ use crate::world::{PeerFrame, World, WorldEvent};
 
 /// What a connection sends in its turn.
 const TURN_BYTES: u64 = 3000;
+/// As `transport::limits::INTAKE_SENDERS_MIN`.
+const CROWD_SENDERS_MIN: usize = 8;
 /// TCP keeps the queue of a switch port about this long.
 const QUEUE_TIME_MAX: Duration = Duration::from_millis(50);
 /// The headers of TLS, TCP, IP and Ethernet.
@@ -132,7 +137,11 @@ impl World {
     /// The next connection of a port has its turn.
     pub(crate) fn on_packet(&mut self, way: PortDirection) {
         let flows = self.ports.queues.get_mut(&way).expect("it has this event");
-        let Some(mut flow) = flows.pop_front() else { return drop(self.ports.queues.remove(&way)) };
+        let senders = flows.iter().filter(|flow| matches!(flow.pipe, FlowId::Client(..))).count();
+        let is_first =
+            |flow: &PortFlow| senders >= CROWD_SENDERS_MIN && matches!(flow.pipe, FlowId::Lane(.., Lane::Control));
+        let next = flows.iter().position(is_first).unwrap_or(0);
+        let Some(mut flow) = flows.remove(next) else { return drop(self.ports.queues.remove(&way)) };
         let mut bytes = 0;
         let mut passed = Vec::new();
         while bytes < TURN_BYTES
