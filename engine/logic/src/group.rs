@@ -414,12 +414,13 @@ impl Group {
     }
 
     /// The connection to `at` has a backlog, but makes progress. Pings wait in that backlog, so this counts as a pong.
-    pub fn on_keepalive(&mut self, at: CoreAddress) {
+    pub fn on_keepalive(&mut self, at: CoreAddress, now: Now) {
         if let GroupPhase::Running(running) = &mut self.phase
             && at.core == CoreId(0)
             && !Mutant::LowBandwidthLooksCut.is_planted()
         {
             running.reachability.on_answer(at.node);
+            running.manager.on_backlog(now, at.node);
         }
     }
 

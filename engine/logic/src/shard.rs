@@ -358,7 +358,7 @@ impl ShardStages {
             Input::ClientKeepalive { .. } => {}
             Input::PeerKeepalive { at, lane: Lane::Control } => {
                 if let Some(group) = &mut self.group {
-                    group.on_keepalive(at);
+                    group.on_keepalive(at, cx.now);
                 }
             }
             Input::PeerKeepalive { at, lane } => {

@@ -27,6 +27,7 @@ use proto::peer::{PeerMessage, RaftEntry, RaftMessage};
 use raft::eraftpb::{ConfState, Entry, Message, MessageType};
 use raft::{GetEntriesContext, ProgressState, RawNode, StateRole};
 
+use crate::group::consensus::append_windows::AppendWindows;
 use crate::group::consensus::commit_notices::{Audience, CommitNotices};
 use crate::group::consensus::commit_queue::{CommitQueue, CommittedEntry};
 use crate::group::consensus::disk_queue::DiskQueue;
@@ -83,6 +84,7 @@ pub struct RaftManager {
     disk: DiskQueue,
     committed: CommitQueue,
     notices: CommitNotices,
+    windows: AppendWindows,
     observers: Observers,
     children: Children,
     upstream: Upstream,
@@ -128,6 +130,7 @@ impl RaftManager {
             disk: DiskQueue::default(),
             committed: CommitQueue::new(applied),
             notices: CommitNotices::default(),
+            windows: AppendWindows::default(),
             observers,
             children: Children::default(),
             upstream: Upstream::default(),
@@ -141,8 +144,9 @@ impl RaftManager {
     }
 
     /// One tick of time (`limits::TICK`).
-    pub fn on_tick(&mut self, _now: Now) {
+    pub fn on_tick(&mut self, now: Now) {
         self.elections.latency.on_tick();
+        self.windows.on_tick(&mut self.raw, now.mono);
         if !self.is_participating() {
             return;
         }
@@ -159,6 +163,11 @@ impl RaftManager {
         }
         self.elections.tick(&mut self.raw, self.voters.current());
         self.sync_role();
+    }
+
+    /// The connection to a node has a backlog.
+    pub(crate) fn on_backlog(&mut self, now: Now, node: NodeId) {
+        self.windows.on_backlog(&mut self.raw, node, now.mono);
     }
 
     /// This node's own port loses packets, so the silence of others proves less. See `LatencySlack::on_port_overrun`.

@@ -18,6 +18,7 @@
 //! | `convert` | between raft's messages and those of our wire format |
 //! | `settings`, `status`, `report` | raft's configuration; its state for others; its log lines |
 
+mod append_windows;
 mod commit_notices;
 mod commit_queue;
 mod convert;
