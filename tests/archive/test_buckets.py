@@ -25,7 +25,8 @@ def cargo_test(system, *chosen):
 
 @pytest.mark.every_store
 def test_rust_schedules_pass_on_a_bucket(system):
-    cargo_test(system, "schedules")
+    # Which rows belong together does not depend on the store.
+    cargo_test(system, "schedules", "--", "--skip", "stages::")
 
 
 @pytest.mark.every_store

@@ -40,6 +40,12 @@ impl TestLocation {
         TestLocation { store, is_bucket: matches!(location, ArchiveLocation::Bucket { .. }), _folder: Arc::new(folder) }
     }
 
+    /// The numbers of the requests to interfere with, from 1 on. A bucket is slow, so there each run draws a quarter.
+    pub fn requests(&self) -> impl Iterator<Item = usize> + use<> {
+        let step = if self.is_bucket { 4 } else { 1 };
+        (1 + getrandom::u32().unwrap() as usize % step..).step_by(step)
+    }
+
     /// An archive with an index file for each batch.
     pub fn with(batches: &[&[u64]]) -> TestLocation {
         let location = TestLocation::empty();

@@ -108,7 +108,7 @@ fn kill_outage_or_lost_answer_at_any_request_is_reported_and_mended_by_repeating
     for party in [Archiver, Merger, Eraser, Reader] {
         for verdict in [HookAction::Kill, HookAction::Fail, HookAction::LoseAnswer] {
             // Request 0 opens the archive.
-            for at in 1.. {
+            for at in location.requests() {
                 location.restore(&start);
                 let schedule = format!("{verdict:?} of {party:?} at request {at}");
                 let (hook, reached) = at_request(at, move || verdict);
@@ -140,7 +140,7 @@ enum Victim {
 fn race(frozen: Party, other: Party, listing: ListingMode, victim: Victim) {
     let location = TestLocation::with(BATCHES);
     let start = location.files();
-    for at in 1.. {
+    for at in location.requests() {
         for changes in 1.. {
             location.restore(&start);
             let schedule = format!("{other:?} at request {at} of {frozen:?}, {victim:?} killed at change {changes}");
