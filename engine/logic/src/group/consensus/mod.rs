@@ -14,7 +14,7 @@
 //! | `log_repair`, `recovery_plan` | how a log that lost entries gets them back; what the next start will do |
 //! | `observers`, `fan_out` | members without a vote, and the tree in which they get the log; how it is passed on |
 //! | `inbound`, `validation` | stale connections; the checks before raft, which panics on impossible input |
-//! | `outgoing`, `commit_notices` | prepares raft's messages for sending; delays those that only announce a commit |
+//! | `outgoing`, `commit_notices`, `append_windows` | prepares raft's messages; delays commit notices; limits appends |
 //! | `convert` | between raft's messages and those of our wire format |
 //! | `settings`, `status`, `report` | raft's configuration; its state for others; its log lines |
 
