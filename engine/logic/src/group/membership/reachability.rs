@@ -195,7 +195,8 @@ impl Reachability {
         let Some(probe) = self.probes.get_mut(&from) else { return false };
         // A pong that names no ping is taken for the oldest, so that a round trip never seems shorter than it is.
         let named = Some(Timestamp::from_micros(pinged_us)).filter(|_| pinged_us > 0);
-        if let Some(pinged_at) = named.or(probe.unanswered.front().copied()) {
+        // One that names a later time answers a process before this one, whose clock was another.
+        if let Some(pinged_at) = named.or(probe.unanswered.front().copied()).filter(|at| *at <= now) {
             probe.round_trip = if is_back { None } else { Some(now - pinged_at) };
             probe.unanswered.retain(|sent_at| *sent_at > pinged_at && !is_back);
         }
@@ -222,4 +223,26 @@ impl Reachability {
 
 fn leads(cx: &Context<'_>) -> bool {
     cx.view.leader == cx.me.node
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The round trip in milliseconds, after pings at 1 s and 1.5 s, and a pong at 1.6 s.
+    fn round_trip_ms(pinged_us: u64) -> Option<u128> {
+        let mut reachability = Reachability::default();
+        let unanswered = [1_000_000, 1_500_000].map(Timestamp::from_micros).into();
+        reachability.probes.insert(NodeId(2), PingState { unanswered, ..PingState::default() });
+        reachability.on_pong(NodeId(2), &[], pinged_us, Timestamp::from_micros(1_600_000));
+        reachability.round_trips().first().map(|(_, round_trip)| round_trip.as_millis())
+    }
+
+    #[test]
+    fn pong_never_makes_a_path_seem_shorter_than_it_is() {
+        assert_eq!(round_trip_ms(1_000_000), Some(600));
+        assert_eq!(round_trip_ms(1_500_000), Some(100));
+        assert_eq!(round_trip_ms(0), Some(600), "of a node that names no ping");
+        assert_eq!(round_trip_ms(9_000_000), None, "for an earlier process");
+    }
 }
