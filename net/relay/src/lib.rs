@@ -686,6 +686,7 @@ impl RelaySession {
 
 /// The own node's credit is raised in steps of this size, unless it has none left.
 const CREDIT_STEP_BYTES: u64 = CHUNK_BYTES_MAX as u64 / 2;
-/// An attempt begins with so many bytes under way.
-const WINDOW_FIRST_BYTES: u64 = 2 * CHUNK_BYTES_MAX as u64;
+/// An attempt begins with so many bytes under way, or with one larger image. All outboxes of all linked clusters may
+/// begin at once, after an outage.
+const WINDOW_FIRST_BYTES: u64 = 8 << 10;
 const _: () = assert!(WINDOW_FIRST_BYTES <= RELAY_UNACCEPTED_BYTES_MAX);

@@ -169,21 +169,39 @@ fn bytes_pass_as_the_other_cluster_permits_and_its_acceptance_is_the_acknowledge
          chunk 7 0
          chunk 7 1M
          > forward 7 from 1M
-         > permit 4M
          chunk 7 2M
          > forward 7 from 2M
          head 8 10
          > begin s9.8 low 7 to gallery
          chunk 8 0
          > forward 8 from 0
+         > permit 3145738
          accepted 8
          accepted 7 stranger gallery
          > Event(FullThere([\"gallery@c\"]))
          > ack 8
-         > permit 8388628
+         > permit 6299668
          acked 8
          head 9 10
          > begin s9.9 low 9 to gallery",
+    );
+}
+
+#[test]
+fn backlog_of_small_images_begins_with_two_and_each_acceptance_adds_one() {
+    check_after_begin(
+        "4096",
+        "from 7 0
+         > permit 8192
+         chunk 7 0
+         > forward 7 from 0
+         head 8 4096
+         > begin s9.8 low 7 to gallery
+         chunk 8 0
+         > forward 8 from 0
+         accepted 7
+         > ack 7
+         > permit 16384",
     );
 }
 
@@ -217,7 +235,7 @@ fn later_images_wait_until_a_damaged_one_is_acknowledged() {
     check_after_begin(
         "10",
         "from 7 0
-         > permit 2M
+         > permit 8192
          chunk 7 0
          > forward 7 from 0
          damaged 8
@@ -237,7 +255,7 @@ fn image_that_was_accepted_before_needs_no_bytes() {
         "3M",
         "accepted 7
          > ack 7
-         > permit 8M
+         > permit 6299648
          chunk 7 0
          chunk 7 1M
          chunk 7 2M
@@ -254,7 +272,7 @@ fn relay_starts_over_when_its_node_leaves_out_the_rest_of_an_acknowledged_image(
         "3M",
         "accepted 7
          > ack 7
-         > permit 8M
+         > permit 6299648
          chunk 7 0
          acked 7
          head 8 20M
