@@ -210,6 +210,11 @@ fn keys_only_queue() {
 }
 
 #[test]
+fn replays_only_queue() {
+    run(1).replays_only_queue();
+}
+
+#[test]
 fn late_pongs_mark_nobody() {
     run(1).late_pongs_mark_nobody();
 }

@@ -304,8 +304,10 @@ impl GroupMember {
     pub fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
         match note {
             CoreNote::Lag(lag) => {
-                if !self.catch_up.is_done(self.state.applied()) {
-                    self.lag_reporter.paths.on_port_full(cx.now.mono); // The log comes as fast as it can.
+                // To a node that catches up, and from a leader that replays, the log flows as fast as it can.
+                let is_replaying = self.manager.is_serving() && self.duties.proposer.forwarders().next().is_some();
+                if is_replaying || !self.catch_up.is_done(self.state.applied()) {
+                    self.lag_reporter.paths.on_port_full(cx.now.mono);
                 }
                 self.lag_reporter.on_core(cx, from, lag, &self.reachability);
                 self.manager.set_queues(self.lag_reporter.paths.queues());

@@ -2,12 +2,17 @@
 
 use std::time::Duration;
 
+use heliograph::administering::session::{Rpc, RpcReply};
 use logic::io::limits::WITHDRAW_AFTER;
 use proto::client::{Begin, ClientRequest, CoreSelector};
-use proto::ids::{CoreAddress, CoreId, ImageId, Sequence, Term};
+use proto::history::ForwardRequest;
+use proto::ids::{CoreAddress, CoreId, ImageId, InboxSeq, Sequence, Term};
+use proto::pools::PLACES_MAX;
 
 use crate::environment::paths::NetworkPath;
+use crate::history::draws::{ARCHIVE, ATTIC};
 use crate::scenario::Run;
+use crate::users::caller::SimCaller;
 use crate::users::transfers::SenderUser;
 use crate::users::transfers::hello;
 
@@ -79,6 +84,53 @@ impl Run {
         let crowded = self.keep_in_flight(4, Duration::from_secs(20));
         assert_eq!((self.world.checks.marked_slow, self.world.checks.marked_far), (0, 0), "a busy node is marked");
         expect_usual_rates(&usual, &crowded, 2400, CROWD_CAMERA_PERCENT_MIN);
+        self.settle();
+    }
+
+    /// A dozen replays fill the ports with the log alone. Each image costs about one record.
+    pub fn replays_only_queue(&mut self) {
+        const REPLAYS: usize = 12;
+        const IMAGES: usize = 2 * PLACES_MAX;
+        self.set_up_cameras(1);
+        let [_, inbox, _] = self.add_history_user();
+        self.scan(&[ATTIC], &[100; IMAGES]);
+        for node in self.world.nodes() {
+            self.world.limit_port(node, 62_500);
+        }
+        let before = self.disruptions();
+        let committed = self.world.checks.committed();
+        let request = |replay: usize, upto: InboxSeq| {
+            Rpc::Forward(ForwardRequest {
+                sender: "historian".to_owned(),
+                key: 1 << 64 | replay as u128,
+                name: ATTIC.to_owned(),
+                inbox,
+                places: (upto.0 + 1..=IMAGES as u64).take(PLACES_MAX).map(InboxSeq).collect(),
+                receivers: vec![ARCHIVE.to_owned()],
+                is_send_only: false,
+            })
+        };
+        let mut replays = Vec::from_iter((0..REPLAYS).map(|replay| (replay, SimCaller::new(&mut self.world))));
+        for (replay, caller) in &mut replays {
+            caller.ask(&mut self.world, request(*replay, InboxSeq(0)));
+        }
+        let deadline = self.world.now + Duration::from_secs(120);
+        while !replays.is_empty() {
+            assert!(self.world.now < deadline, "{} replays are not done", replays.len());
+            let events = self.step();
+            replays.retain_mut(|(replay, caller)| {
+                caller.listen(&mut self.world, &events);
+                match caller.answer.take() {
+                    Some(Ok(RpcReply::Forwarded(done))) if done.upto.0 == IMAGES as u64 => return false,
+                    Some(Ok(RpcReply::Forwarded(done))) => caller.ask(&mut self.world, request(*replay, done.upto)),
+                    other => assert!(other.is_none(), "{other:?}"),
+                }
+                true
+            });
+        }
+        let records = (self.world.checks.committed() - committed) as usize;
+        assert!(records <= REPLAYS * IMAGES * 11 / 10, "{records} records for {REPLAYS} times {IMAGES} images");
+        assert_eq!(self.disruptions(), before, "the term, and how often a node was marked");
         self.settle();
     }
 

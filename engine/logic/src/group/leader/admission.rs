@@ -216,7 +216,7 @@ impl Admitter<'_> {
             LeaderRequest::Activity { name, first } => self.answer_activity(asker, &name, first),
             LeaderRequest::ChangeHistory(change) => self.change_history(asker, change),
             LeaderRequest::Forward(forwarding) => {
-                if let Err(Rejection { refusal, text }) = self.forward_images(asker, forwarding) {
+                if let Err(Rejection { refusal, text }) = self.forward_images(asker, forwarding, is_repeat) {
                     refuse(self.out, asker, refusal, &text);
                 }
             }
@@ -680,6 +680,11 @@ impl Proposer {
     pub fn propose_progress(&mut self, asker: ReplyTo, sender: String, key: u128) {
         let waiter = ProposalWaiter { origin: Some(asker), forwards: Some(key.into()), ..ProposalWaiter::default() };
         self.due.push((waiter, RecordBody::OpenSession { sender, key }));
+    }
+
+    /// Who waits for forwards that are not applied yet.
+    pub fn forwarders(&self) -> impl Iterator<Item = ReplyTo> {
+        self.waiters().filter(|waiter| waiter.forwards.is_some()).filter_map(|waiter| waiter.origin)
     }
 
     /// Proposes to enable a version, unless that is under way, or a node is being admitted.

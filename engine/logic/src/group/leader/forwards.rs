@@ -4,6 +4,7 @@
 use proto::history::{ForwardRecord, ForwardRequest, Forwarded};
 use proto::ids::InboxSeq;
 use proto::peer::LeaderReply;
+use proto::pools::PLACES_MAX;
 use proto::record::RecordBody;
 use proto::refusal::Refusal;
 
@@ -14,11 +15,20 @@ use crate::io::mutant::Mutant;
 use crate::io::replies::{Rejection, ReplyTo};
 
 impl Admitter<'_> {
-    /// Proposes a forward for each place that the session has not passed. A final `OpenSession` record then reports the
-    /// progress.
-    pub(super) fn forward_images(&mut self, asker: ReplyTo, forwarding: ForwardRequest) -> Result<(), Rejection> {
+    /// Proposes forwards for the first places that the session has not passed. A final `OpenSession` record then reports
+    /// the progress, and the client asks again for the rest.
+    pub(super) fn forward_images(
+        &mut self,
+        asker: ReplyTo,
+        forwarding: ForwardRequest,
+        is_repeat: bool,
+    ) -> Result<(), Rejection> {
         let ForwardRequest { sender, key, name, inbox, mut places, receivers, is_send_only } = forwarding;
         let state = self.state;
+        // A request is repeated while its records wait behind others. Each repetition would add as many again.
+        if self.proposer.forwarders().any(|waiting| waiting == asker) {
+            return Ok(());
+        }
         let Some(mut forwarded) = state.sessions().forwarded_by(key) else {
             state.check_session(&sender, true)?;
             self.proposer.propose_progress(asker, sender, key);
@@ -28,6 +38,10 @@ impl Admitter<'_> {
             return Err(Rejection::new(Refusal::NotPermitted, "another sender uses this key for its images"));
         }
         let Forwarded { session, upto, .. } = forwarded;
+        // This repetition has crossed its answer, after which the client asks for the rest itself.
+        if is_repeat && places.first().is_some_and(|first| *first <= upto) {
+            places.clear();
+        }
         // Skip passed places first: the source of an accepted forward may be gone by now.
         places.retain(|place| {
             *place > upto || Mutant::SourceBeforeSession.is_planted() && state.source_at((inbox, *place)).is_none()
@@ -63,13 +77,14 @@ impl Admitter<'_> {
                     format!("too much waits for {name:?} in its cluster: it must receive some"),
                 ));
             }
-            for place in places {
+            // Replays share one batch, or heartbeats and new images would wait behind all of theirs.
+            let share = PLACES_MAX.div_ceil(1 + self.proposer.forwarders().count());
+            for place in places.into_iter().take(share) {
                 forward.source.1 = place;
                 match state.read(&FetchedDescriptions::new(), |reader| {
                     reader.order_keys_of(forward.source, &forward.receivers)
                 }) {
                     Ok(order_keys) => forward.order_keys = order_keys,
-                    // The client asks again for the places that have not been passed.
                     Err(missing) => {
                         self.proposer.missing_descriptions.extend(missing);
                         if place == first {

@@ -28,7 +28,7 @@ fn repeated_forward_is_not_missing_although_its_source_has_gone() {
             now: Default::default(),
             out: &mut Vec::new(),
         };
-        assert_eq!(admitter.forward_images(Default::default(), forwarding), Ok(()));
+        assert_eq!(admitter.forward_images(Default::default(), forwarding, false), Ok(()));
         !admitter.out.is_empty()
     };
     assert!(!is_missing(1) && is_missing(2));
