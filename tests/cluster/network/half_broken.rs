@@ -27,6 +27,8 @@ const HTTP_PORT: u16 = 7480;
 const S3_PORT: u16 = 9000;
 /// Takes the images of which only the number matters.
 const POOL: &str = "detect";
+/// Within this time, a node that was tried again and is still slow has its mark back.
+const RELAPSE_TIME: Duration = Duration::from_secs(15);
 
 /// The longest ones come first. The backlogs need the most CPU time, so others lie between them.
 const NAMED: &[Scenario] = &[
@@ -142,15 +144,19 @@ impl<'a> Scene<'a> {
         Ok((after - before) as f64 / (end - start).as_secs_f64())
     }
 
-    /// Fails unless the status names the victim with one of these causes.
-    fn check_named(&self, causes: &[&str]) -> Result<(), Problem> {
-        let troubles = troubles(&self.nodes)?;
+    /// Fails unless the status names the victim with one of these causes. A node that is avoided is tried again from
+    /// time to time, and has no mark for a few seconds then.
+    fn check_named(&mut self, causes: &[&str]) -> Result<(), Problem> {
+        let victim = self.victim;
         let names_it = |trouble: &Value| {
             let reason = trouble["reason"].as_str().unwrap_or_default();
-            trouble["node"] == self.victim && causes.iter().any(|cause| reason.contains(cause))
+            trouble["node"] == victim && causes.iter().any(|cause| reason.contains(cause))
         };
-        let complaint = || format!("nothing says {causes:?} of n{}: {}", self.victim, verdict(&troubles));
-        ensure(troubles.iter().any(names_it), complaint)
+        self.nodes.wait_for("the status names the fault", RELAPSE_TIME, |nodes| {
+            let troubles = troubles(nodes)?;
+            let complaint = || format!("nothing says {causes:?} of n{victim}: {}", verdict(&troubles));
+            ensure(troubles.iter().any(names_it), complaint)
+        })
     }
 
     /// Waits until the status reports no troubles, but for the kinds that are `ignored`.

@@ -54,6 +54,8 @@ pub fn backlog(context: &ScenarioContext, entrance: Entrance) -> Result<String, 
     let inbox_of = |camera| name_at(&formed.ring, &format!("inbox-{camera}"), 0, node_of(camera));
     let receivers = if entrance == Entrance::Send { (0..CAMERAS).map(inbox_of).collect() } else { pool.clone() };
     let mut card = Card::fill(context, IMAGE_BYTES, &receivers)?;
+    // Before any image: a port that has once carried far more is rightly taken for a broken one.
+    scene.nodes.numbers().try_for_each(|number| scene.limit(number, PORT_KILOBITS_PER_SECOND))?;
     let administrator = scene.nodes.administrator();
     if entrance == Entrance::Send {
         administrator.register(&receivers)?;
@@ -63,7 +65,6 @@ pub fn backlog(context: &ScenarioContext, entrance: Entrance) -> Result<String, 
         administrator.run(&["register", STOCK])?;
         administrator.run(&["send", &card.folder, "--to", STOCK])?;
     }
-    scene.nodes.numbers().try_for_each(|number| scene.limit(number, PORT_KILOBITS_PER_SECOND))?;
 
     let modest = Crowd::start(&scene, entrance.control(), &card.folder, &pool, MODEST)?;
     pass(8);

@@ -115,6 +115,8 @@ impl<'a> Crowd<'a> {
                         let stop = crowd.stop.clone();
                         thread::spawn(move || host.enter().map(|()| uploader.run(&stop)));
                     }
+                    // The first upload of a connection comes unasked, and those of one camera fill a port for seconds.
+                    pass(1);
                 }
                 Entrance::Spool => {
                     let url = format!("https://{}", scene.nodes.address(node, HTTP_PORT));
