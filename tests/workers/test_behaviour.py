@@ -627,14 +627,15 @@ def test_full_receiver_halts_a_pipeline_and_keeps_its_order(scenario):
     worker = scenario.start(prefetch=3, **({"batch": 3} if scenario.batch else {}))
     worker.says("full")
     scenario.limit_results(8)
-    scenario.done(*tags[:8])
+    scenario.until("eight results", lambda: len(scenario.results()) >= 8)
     pause(1)
     worker.stop()
     called = [call.tag for call in scenario.calls()]
     equal(len(called), len(set(called)))
     assert len(called) < len(tags), "the handler went on"
-    # Results that are under way together may exceed the limit.
-    equal(scenario.results(), tags[: len(scenario.results())])
+    # Results that are under way together may exceed the limit. The calls have the pool's order only in an ordered pool: a worker
+    # that is held up gives back what it has leased ahead, and may get later images first.
+    equal(scenario.results(), called[: len(scenario.results())])
     equal({(work["attempts"], work["stage"] in ("leased", "failed")) for work in scenario.work().values()}, {(0, False)})
 
 

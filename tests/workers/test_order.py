@@ -177,6 +177,17 @@ def test_batch_has_several_images_of_a_key_in_their_order(scenario):
     equal(scenario.results(), frames("a", 8))
 
 
+def test_full_receiver_keeps_the_order_of_a_key(scenario):
+    order(scenario)
+    scenario.limit_results(4)
+    send(scenario, *frames("a", 16))
+    worker = scenario.start(prefetch=3)
+    worker.says("full")
+    scenario.limit_results(16)
+    scenario.done(*frames("a", 16))
+    equal(scenario.results(), frames("a", 16))
+
+
 @pytest.mark.workers(("command", *MODULES))
 def test_standby_takes_over_after_an_end_and_after_silence(scenario):
     scenario.allow("--receive", scenario.receiver)
