@@ -29,7 +29,7 @@ use proto::tls::TlsConnection;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use self::connection::{HttpConnection, TimedSocket};
@@ -119,17 +119,22 @@ impl HttpServer {
     }
 
     async fn serve(&self, connection: &Arc<HttpConnection>, arrival: ConnectionInfo) -> io::Result<()> {
-        let mut socket = TimedSocket::new(connection.clone()).with_share(intake::share_for(connection.stream()));
+        let mut socket = TimedSocket::new(connection.clone());
         let Some(first) = socket.peek().await? else { return Ok(()) };
+        let mut share = intake::share_for(connection.stream());
         let outcome = match &self.tls {
-            // Boxed, or plain connections would take as much memory.
             Some(tls) if TlsConnection::begins_with(first) => {
-                let mut stream = Box::new(Box::pin(tls.accept(socket)).await?);
+                if let Some(share) = &mut share {
+                    let turn = intake::handshake_turn(share.as_mut(), connection.stream().peer_addr()?.ip());
+                    timeout(self.idle_timeout, turn).await?;
+                }
+                // Boxed, or plain connections would take as much memory.
+                let mut stream = Box::new(Box::pin(tls.accept(socket.with_share(share))).await?);
                 stream.get_mut().1.set_buffer_limit(Some(BUFFER_BYTES));
                 self.serve_requests(stream, connection, ConnectionInfo { needs_tls: false, is_tls: true, ..arrival })
                     .await
             }
-            _ => self.serve_requests(socket, connection, arrival).await,
+            _ => self.serve_requests(socket.with_share(share), connection, arrival).await,
         };
         match &outcome {
             Ok(()) => connection.linger(LINGER).await,
