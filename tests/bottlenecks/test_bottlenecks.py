@@ -105,7 +105,8 @@ def test_core_of_the_leader_is_named(site):
     # A leader that is slower than its followers would hand over.
     for number in NUMBERS:
         site.limit_cpu(site.thread_of(number, 0), 0.2)
-    with site.load("--size=1K --senders=4 --in-flight=4"):
+    # The home of a single inbox would be as busy as the leader.
+    with site.load("--size=1K --senders=12 --receivers=60 --in-flight=2"):
         equal(expect(site, "leader", is_healthy=False)["nodes"], [site.status()["leader"]])
 
 

@@ -9,14 +9,15 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread;
 
 use cluster::keyring::token_in;
 use cluster::ledger::bytes_of;
 use cluster::network::run;
 use cluster::process::allow_files;
-use cluster::timeout::TIMEOUT;
-use cluster::{NodeProcess, Problem, problem};
+use cluster::timeout::{LONG_TIMEOUT, TIMEOUT};
+use cluster::{NodeProcess, Problem, ensure, problem};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -80,7 +81,8 @@ pub struct Crowd<'a> {
 }
 
 impl<'a> Crowd<'a> {
-    /// Starts a camera for each of the receivers.
+    /// Starts a camera for each of the receivers. Returns when each HTTP connection has made an upload: until then,
+    /// the ports also carry the images that fill the gateways' queues.
     pub fn start(
         scene: &Scene<'a>,
         entrance: Entrance,
@@ -89,6 +91,7 @@ impl<'a> Crowd<'a> {
         in_flight: usize,
     ) -> Result<Crowd<'a>, Problem> {
         let mut crowd = Crowd::default();
+        let (connecting, all_connected) = mpsc::channel();
         for (camera, to) in receivers.iter().enumerate() {
             let node = node_of(camera);
             let user = scene.user_at(node);
@@ -113,10 +116,9 @@ impl<'a> Crowd<'a> {
                         let host = user.host.clone();
                         let uploader = uploader.clone();
                         let stop = crowd.stop.clone();
-                        thread::spawn(move || host.enter().map(|()| uploader.run(&stop)));
+                        let connecting = Some(connecting.clone());
+                        thread::spawn(move || host.enter().map(|()| uploader.run(&stop, connecting)));
                     }
-                    // The first upload of a connection comes unasked, and those of one camera fill a port for seconds.
-                    pass(1);
                 }
                 Entrance::Spool => {
                     let url = format!("https://{}", scene.nodes.address(node, HTTP_PORT));
@@ -139,7 +141,9 @@ impl<'a> Crowd<'a> {
                 }
             }
         }
-        Ok(crowd)
+        drop(connecting);
+        let is_connected = all_connected.recv_timeout(LONG_TIMEOUT) == Err(RecvTimeoutError::Disconnected);
+        ensure(is_connected, || "some connections never get their turn".to_owned()).map(|()| crowd)
     }
 }
 
@@ -184,13 +188,14 @@ impl Uploader {
         Ok(Uploader { address, tls, head: Box::new(head) })
     }
 
-    fn run(&self, stop: &AtomicBool) {
-        while !stop.load(Ordering::Acquire) && self.use_connection(stop).is_err() {
+    /// Drops `connecting` after its first upload.
+    fn run(&self, stop: &AtomicBool, mut connecting: Option<Sender<()>>) {
+        while !stop.load(Ordering::Acquire) && self.use_connection(stop, &mut connecting).is_err() {
             pass(1);
         }
     }
 
-    fn use_connection(&self, stop: &AtomicBool) -> io::Result<()> {
+    fn use_connection(&self, stop: &AtomicBool, connecting: &mut Option<Sender<()>>) -> io::Result<()> {
         let socket = TcpStream::connect(&self.address)?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(TIMEOUT))?;
@@ -202,6 +207,7 @@ impl Uploader {
             let (line, headers) = (self.head)(number);
             let head = format!("{line} HTTP/1.1\r\n{}\r\nContent-Length: {IMAGE_BYTES}\r\n\r\n", headers.join("\r\n"));
             stream.get_mut().write_all(&[head.as_bytes(), &bytes_of(number, IMAGE_BYTES)].concat())?;
+            *connecting = None;
             skip_answer(&mut stream)?;
         }
         Ok(())
