@@ -42,7 +42,7 @@ pub struct Link {
 /// What happens to a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkAction {
-    /// The link is new, or the other cluster has another address or largest image. A known link keeps its key.
+    /// The link is new, or has other addresses, another largest image or a new key file. A known link keeps its `key`.
     Add,
     /// The link gets a new key, and perhaps leads to another cluster: one of the two was restored from an old copy, or
     /// formed anew.

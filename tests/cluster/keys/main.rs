@@ -18,6 +18,7 @@ mod fixture;
 mod former_keys;
 mod history;
 mod lagging;
+mod link_rotation;
 mod linked_senders;
 mod lost_rights;
 mod outages;
@@ -45,6 +46,7 @@ fn main() -> ExitCode {
         ("restricted", restricted::run, false),
         ("reading", reading::run, false),
         ("refusals", refusals::run, false),
+        ("link_rotation", link_rotation::run, false),
         ("linked_senders", linked_senders::run, false),
         ("deleting", deleting::run, false),
         ("history", history::run, false),

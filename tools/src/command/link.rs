@@ -28,7 +28,7 @@ const RATE_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Subcommand, Debug)]
 pub enum LinkCommand {
-    /// Link another cluster, or update its addresses
+    /// Link another cluster, or update its addresses, key file and size limit
     #[command(after_help = "\
 Images for `gallery@east` wait in this cluster until `east` has accepted them, for days if need be. `east` \
 delivers them to its own receivers, and never sends them on.

@@ -14,7 +14,7 @@ use proto::refusal::Refusal;
 use crate::administering::client::{AsyncClient, Client, mismatched_reply};
 use crate::administering::session::{Rpc, RpcReply};
 use crate::connecting::connection::Connection;
-use crate::connecting::credentials::KeySource;
+use crate::connecting::credentials::{Credentials, KeySource};
 use crate::connecting::options::Options;
 use crate::error::ClientError;
 
@@ -24,6 +24,13 @@ use crate::error::ClientError;
 pub fn find_link(name: &str, address: &str, access: &str, timeout: Duration) -> Result<Link, ClientError> {
     check_link_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
     Options::new([address]).check()?;
+    if Credentials::parse(access).is_ok_and(|key| key.certificate().is_some()) {
+        let text = format!(
+            "this key allows everything in {name}, and a link's key is stored by all nodes here: make one there with \
+             `helio keys client NAME --link`"
+        );
+        return Err(ClientError::Refused { refusal: Refusal::LinkInvalid, text });
+    }
     let failed = |failure| ClientError::from_connect_failure(address, failure);
     let (_, welcome) =
         Connection::open(address, key_of(access).as_ref(), CoreSelector::Any, ClusterId::UNKNOWN, timeout)

@@ -2,7 +2,7 @@
 //!
 //! An export has all that a link needs but its key file. So a rebuild does not wait for a cluster that is away.
 
-// Only a new link needs its key file. A known link that should get another cluster or key file stays as it is until
+// Only a new link needs its key file. A known link gets another one by `helio link add`, and another cluster by
 // `helio link reset`.
 
 use std::collections::BTreeMap;

@@ -582,6 +582,10 @@ impl Admitter<'_> {
         if let Some(text) = self.state.why_cannot_change_link(&change) {
             return refuse(self.out, asker, Refusal::LinkInvalid, &text);
         }
+        if self.state.links().would_drop_access(&change, self.state.enabled()) {
+            let text = "a link gets another key file only after all nodes are upgraded: see `helio cluster upgraded`";
+            return refuse(self.out, asker, Refusal::LinkInvalid, text);
+        }
         let outboxes = (0..OUTBOXES).map(|number| links::outbox(&change.link.name, number));
         if matches!(change.action, LinkAction::Add | LinkAction::Reset) {
             for name in outboxes.filter(|name| self.state.inboxes().inbox_of(name).is_none()) {

@@ -10,8 +10,10 @@ use proto::limits::LINKS_MAX;
 use proto::links::{Link, LinkAction, LinkChange, Origin, link_of};
 use proto::refusal::Refusal;
 use proto::remedies;
+use proto::versions::Version;
 
 use super::routes::RouteTable;
+use crate::group::state::shared::ApplyRule;
 use crate::io::replies::Rejection;
 
 /// The links, at most one for each other cluster. A removed link stays in the table, closed.
@@ -46,7 +48,10 @@ impl LinkTable {
                 Err(Rejection::new(Refusal::UnknownReceiver, text))
             }
             Some(link) if length > link.image_bytes_max => {
-                let text = format!("the cluster {name:?} accepts images up to {} bytes", link.image_bytes_max);
+                let text = format!(
+                    "the cluster {name:?} accepts images up to {} bytes; if that has changed, repeat `helio link add`",
+                    link.image_bytes_max
+                );
                 Err(Rejection::new(Refusal::ImageTooLarge, text))
             }
             Some(_) => Ok(()),
@@ -78,15 +83,23 @@ impl LinkTable {
         }
     }
 
+    /// Whether the change has a new key file, which the rules of the `enabled` version would drop.
+    pub(crate) fn would_drop_access(&self, LinkChange { action, link }: &LinkChange, enabled: Version) -> bool {
+        *action == LinkAction::Add
+            && !ApplyRule::LinkAccessChanges.applies_in(enabled)
+            && self.get(&link.name).is_some_and(|known| known.access != link.access)
+    }
+
     /// Applies a change that `why_cannot_change` allows, other than `LinkAction::Forget`.
-    pub(crate) fn change(&mut self, LinkChange { action, link }: &LinkChange) {
+    pub(crate) fn change(&mut self, LinkChange { action, link }: &LinkChange, enabled: Version) {
         let all = Arc::make_mut(&mut self.all);
         let position = all.binary_search_by(|known| known.name.cmp(&link.name));
         match (position, action) {
             (Ok(at), LinkAction::Remove) => all[at].is_open = false,
             (Ok(at), LinkAction::Add) => {
-                let Link { addresses, image_bytes_max, .. } = link.clone();
-                all[at] = Link { addresses, image_bytes_max, is_open: true, ..all[at].clone() };
+                let access =
+                    if ApplyRule::LinkAccessChanges.applies_in(enabled) { link } else { &all[at] }.access.clone();
+                all[at] = Link { key: all[at].key, access, is_open: true, ..link.clone() };
             }
             (Ok(at), _) => all[at] = Link { is_open: true, ..link.clone() },
             (Err(at), _) => all.insert(at, Link { is_open: true, ..link.clone() }),

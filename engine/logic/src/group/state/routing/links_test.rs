@@ -145,6 +145,18 @@ fn each_cluster_has_one_link_and_none_to_itself() {
 }
 
 #[test]
+fn link_that_is_added_again_keeps_its_sessions_and_takes_the_new_key_file_from_version_15_on() {
+    let link = Link { name: "east".into(), cluster: EAST, key: 8, access: "new".into(), ..Link::default() };
+    let change = LinkChange { action: LinkAction::Add, link };
+    for (version, access) in [(Version(14), ""), (Version(15), "new")] {
+        let mut links = LinkFixture::new().with_link().state.links().clone();
+        assert_eq!(links.would_drop_access(&change, version), access.is_empty());
+        links.change(&change, version);
+        assert_eq!(links.get("east").map(|link| (link.key, link.access.as_str())), Some((7, access)));
+    }
+}
+
+#[test]
 fn session_of_a_link_outlives_all_others_and_shows_where_its_images_come_from() {
     let mut feed = LinkFixture::new().with_link();
     let gallery = feed.register("gallery");
@@ -217,7 +229,7 @@ fn track_outlives_other_sessions_and_tells_what_it_accepted_last() {
     let (early, ..) = open(&mut feed);
     feed.apply(RecordBody::ExpireSessions { idle_since_ms: u64::MAX });
     assert_eq!(feed.state.sessions().next_of(early), None, "as on a node of the first release");
-    feed.apply(RecordBody::Enable { version: proto::versions::Version(8), is_new: false });
+    feed.apply(RecordBody::Enable { version: Version(8), is_new: false });
     let (session, ..) = open(&mut feed);
     feed.send(session, 1, &["gallery"], None);
     feed.apply(RecordBody::ExpireSessions { idle_since_ms: u64::MAX });

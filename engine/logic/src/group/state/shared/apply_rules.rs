@@ -62,6 +62,8 @@ pub enum ApplyRule {
     HighestDeleted,
     /// The election in a timeline's record is not remembered.
     Elections,
+    /// A link that is added again keeps its old key file.
+    LinkAccessChanges,
 }
 
 impl ApplyRule {
@@ -96,6 +98,7 @@ impl ApplyRule {
             | Self::OversizedImagesSkipHistory
             | Self::MemberAudit => Version(10),
             Self::OutputContents | Self::HighestDeleted | Self::Elections => Version(14),
+            Self::LinkAccessChanges => Version(15),
         }
     }
 }

@@ -169,7 +169,7 @@ impl State {
         if !has_outboxes || self.why_cannot_change_link(change).is_some() {
             return ApplyOutcome::Ignored;
         }
-        self.links.change(change);
+        self.links.change(change, self.enabled());
         ApplyOutcome::Changed
     }
 
