@@ -169,6 +169,8 @@ pub struct RelaySession {
     is_overtaken: bool,
     aside: Option<SettingAside>,
     status: RelayStatus,
+    /// The last image that `status` counts. A later attempt may get it accepted again.
+    counted_upto: Sequence,
 }
 
 impl RelaySession {
@@ -207,6 +209,7 @@ impl RelaySession {
             is_overtaken: false,
             aside: None,
             status,
+            counted_upto: Sequence(0),
         }
     }
 
@@ -270,6 +273,9 @@ impl RelaySession {
             // An older node's own words do not name the remedy.
             Some(AddressError { address, refusal: Some(refusal @ Refusal::VersionUnsupported), text }) => {
                 format!("{address}: {}", describe_refusal(*refusal, text))
+            }
+            Some(AddressError { address, refusal: Some(Refusal::NotPermitted), text }) => {
+                format!("{address}: {text}. Give this link its new key with `helio link add --access`")
             }
             Some(last_error) if self.status.text.is_empty() => format!("{}: {}", last_error.address, last_error.text),
             _ => self.status.text.clone(),
@@ -506,8 +512,11 @@ impl RelaySession {
         relayed.is_done = true;
         let took = now - relayed.sent_at;
         let length = relayed.head.fingerprint.length;
-        self.status.images += 1;
-        self.status.bytes += length;
+        if image.sequence > self.counted_upto {
+            self.counted_upto = image.sequence;
+            self.status.images += 1;
+            self.status.bytes += length;
+        }
         self.failures = 0;
         self.last_activity = now;
         self.is_streaming = true;

@@ -17,7 +17,7 @@ const SESSION: SessionId = SessionId(9);
 ///
 /// From its own node: `welcome`, `opened UPTO`, `head PLACE BYTES`, `damaged PLACE`, `chunk PLACE OFFSET`, `acked UPTO`, `closed`.
 /// From the other cluster, besides those of `Links`: `session`, `from PLACE BYTES`, `accepted PLACE [FULL...]`,
-/// `refused PLACE REASON`. The line `status` asks whether it gets through.
+/// `refused PLACE REASON`. The lines `status`, `why` and `sent` ask whether it gets through, why not, and how many did.
 fn play(script: &str) -> String {
     let connection =
         Link { name: "c".into(), addresses: vec!["a".into()], cluster: CLUSTER, key: 1, ..Link::default() };
@@ -30,6 +30,10 @@ fn play(script: &str) -> String {
         let words: Vec<&str> = line.split_whitespace().collect();
         if words == ["status"] {
             said += if relay.status().up { "status\n> works\n" } else { "status\n> fails\n" };
+            continue;
+        }
+        if words == ["sent"] {
+            said += &format!("sent\n> {}\n", relay.status().images);
             continue;
         }
         if words == ["why"] {
@@ -299,6 +303,12 @@ fn error_ends_when_another_node_has_emptied_the_outbox() {
     }
 }
 
+#[test]
+fn image_that_is_accepted_in_two_attempts_counts_once() {
+    let said = play(&format!("{FIRST_IMAGE}\naccepted 7\nclosed\nwait 9000000\n{FIRST_IMAGE}\naccepted 7\nsent"));
+    assert!(said.matches("> ack 7").count() == 2 && said.ends_with("sent\n> 1\n"), "{said}");
+}
+
 /// The relay starts, and dials the other cluster for image 7. Then `rest` follows.
 fn after_dialing(rest: &str) -> String {
     let said = play(&format!("wait 1\n welcome\n opened 6\n head 7 10\n {rest}"));
@@ -318,4 +328,10 @@ fn relay_waits_until_the_other_cluster_has_enabled_the_base_version() {
 fn link_to_an_older_cluster_names_the_remedy() {
     let said = after_dialing("refuse VersionUnsupported\n why");
     assert!(said.ends_with("older than 0.7.0, stop all its nodes, and start them with this program\n"), "{said}");
+}
+
+#[test]
+fn link_whose_key_is_refused_names_the_remedy() {
+    let said = after_dialing("refuse NotPermitted\n why");
+    assert!(said.ends_with("`helio link add --access`\n"), "{said}");
 }
