@@ -397,6 +397,16 @@ def test_outputs_need_only_the_right_to_send(scenario):
     equal(scenario.results(), ["crop"])
 
 
+@pytest.mark.workers(("command",), needs_keys=True)
+def test_wrong_receiver_of_outputs_ends_the_worker_and_costs_no_attempt(scenario):
+    scenario.allow("--receive", scenario.pool, "--send-to", "galery,galery@east")
+    scenario.send("frame")
+    for receiver in ("galery", "galery@east", scenario.receiver):
+        command = ["work", scenario.pool, "--outputs-to", receiver, "--", "sh", "-c", "echo crop >$HELIO_OUTPUTS/crop"]
+        assert scenario.spawn([scenario.cluster.helio, *command]).exit_code() > 0, receiver
+        equal(scenario.work()["frame"]["attempts"], 0)
+
+
 def test_stop_lets_running_jobs_finish(scenario):
     scenario.send_alone("a.wait", "b.lazy.wait")
     worker = scenario.start(jobs=2)

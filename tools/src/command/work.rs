@@ -14,7 +14,6 @@ use admin::access::connect::{self, StallMonitor};
 use admin::text::numbers::counted;
 use heliograph::files::file_name::printable;
 use heliograph::{Client, ClientError, Ending, Fault, FileSource, Job, Options, Worker};
-use proto::links::is_remote;
 use serde_json::json;
 
 pub use self::arguments::WorkArguments;
@@ -126,15 +125,9 @@ fn open(arguments: &WorkArguments, options: &Options, first: Option<&Worker>) ->
     if !arguments.sends() {
         return Ok(worker);
     }
-    let local = Vec::from_iter(arguments.outputs_to.iter().filter(|name| !is_remote(name)).cloned());
-    if first.is_none() && !local.is_empty() {
-        // A mistyped name would fail one image after another.
-        let mut client = Client::new(Options { cluster: worker.cluster(), ..options.clone() })?;
-        client.seals(&local)?;
-    }
     let own = options.key.as_ref().and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
     let sender = arguments.from.clone().or(own).unwrap_or_else(|| arguments.name.clone());
-    worker.with_results_to(&sender, &arguments.result_to)
+    Ok(worker.with_results_to(&sender, &arguments.result_to)?.with_fixed_outputs())
 }
 
 type Show<'a> = &'a (dyn Fn(&Job, &Ending) + Sync);

@@ -84,6 +84,8 @@ struct ResultSender {
     sender: AsyncSender,
     name: String,
     receivers: Vec<String>,
+    /// Whether all outputs name the same receivers.
+    has_fixed_outputs: bool,
 }
 
 impl Worker {

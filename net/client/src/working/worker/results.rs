@@ -20,8 +20,17 @@ impl AsyncWorker {
             sender: AsyncSender::on(self.runtime, self.options.clone(), sender).await?,
             name: sender.to_owned(),
             receivers: receivers.to_vec(),
+            has_fixed_outputs: false,
         });
         Ok(self)
+    }
+
+    /// All outputs name the same receivers. So one that is unknown or forbidden ends the worker, as for a result,
+    /// instead of failing each image. Call it after `with_results_to`.
+    #[doc(hidden)]
+    pub fn with_fixed_outputs(mut self) -> Self {
+        self.results.iter_mut().for_each(|results| results.has_fixed_outputs = true);
+        self
     }
 
     /// The largest result that the cluster takes; 0 if results have no receivers.
@@ -134,10 +143,13 @@ impl AsyncWorker {
             SendError::Refused { refusal: Refusal::ImageTooLarge | Refusal::Damaged, .. }
             | SendError::Source { .. } => true,
             SendError::SourceChanged { .. } => output.is_some(),
-            SendError::Refused { .. }
-            | SendError::MixedSeals { .. }
-            | SendError::KeyNotPinned { .. }
-            | SendError::Client(ClientError::NameInvalid { .. }) => has_own_receivers && self.results.is_some(),
+            SendError::Refused { refusal: Refusal::UnknownReceiver | Refusal::NotPermitted, .. }
+            | SendError::Client(ClientError::NameInvalid { .. }) => {
+                has_own_receivers && self.results.as_ref().is_some_and(|results| !results.has_fixed_outputs)
+            }
+            SendError::Refused { .. } | SendError::MixedSeals { .. } | SendError::KeyNotPinned { .. } => {
+                has_own_receivers && self.results.is_some()
+            }
             _ => false,
         };
         if is_about_image {
