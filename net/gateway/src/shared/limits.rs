@@ -87,8 +87,10 @@ pub const WINDOW_STALL_MIN: Duration = Duration::from_secs(3);
 pub const WINDOW_STALL_MAX: Duration = Duration::from_secs(20);
 /// How often the progress of images in flight is checked.
 pub const WINDOW_TICK: Duration = Duration::from_millis(250);
-/// An image waits for the send window for `CLUSTER_TIMEOUT`, and a second more for so many of its bytes. Large images
-/// take turns, and uploading one again costs more than waiting.
+/// An image waits so long for the send window. Uploading it again costs more than waiting, but SDKs and proxies give
+/// up after 60 s.
+pub const WINDOW_WAIT_MIN: Duration = Duration::from_secs(50);
+/// It waits a second more for so many of its bytes, since large images take turns.
 pub const WINDOW_WAIT_BYTES_PER_SECOND: u64 = 1 << 20;
 /// The longest wait for the send window.
 pub const WINDOW_WAIT_MAX: Duration = Duration::from_secs(600);

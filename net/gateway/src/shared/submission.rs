@@ -19,7 +19,9 @@ use tokio::time::timeout;
 use crate::shared::budgets::{BUFFERS, UPLOADS};
 use crate::shared::callers::KeyClient;
 use crate::shared::description::ResolvedDescription;
-use crate::shared::limits::{CLUSTER_TIMEOUT, KEY_BYTES_MAX, WINDOW_WAIT_BYTES_PER_SECOND, WINDOW_WAIT_MAX};
+use crate::shared::limits::{
+    CLUSTER_TIMEOUT, KEY_BYTES_MAX, WINDOW_WAIT_BYTES_PER_SECOND, WINDOW_WAIT_MAX, WINDOW_WAIT_MIN,
+};
 use crate::shared::problem::{Notes, Problem, quoted};
 use crate::shared::send_window::WindowSlot;
 use crate::shared::spool::{self, SpooledImage};
@@ -206,7 +208,7 @@ impl Submission {
     /// checked that it may use the name.
     async fn window_slot(&self, image: &SpooledImage) -> Result<WindowSlot, Problem> {
         let bytes = image.fingerprint.length;
-        let wait_max = WINDOW_WAIT_MAX.min(CLUSTER_TIMEOUT + Duration::from_secs(bytes / WINDOW_WAIT_BYTES_PER_SECOND));
+        let wait_max = WINDOW_WAIT_MAX.min(WINDOW_WAIT_MIN + Duration::from_secs(bytes / WINDOW_WAIT_BYTES_PER_SECOND));
         let slot = self.caller.send_window().slot((self.caller.owner(&self.from), &self.from), bytes);
         timeout(wait_max, slot).await.map_err(|_| too_many_images())
     }

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::Write;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use cluster::timeout::{LONG_TIMEOUT, TIMEOUT};
@@ -9,7 +10,7 @@ use cluster::{Ledger, Problem, problem, receive};
 use heliograph::Routing;
 use proto::ids::InboxSeq;
 
-use super::entrances::{CAMERAS, Crowd, Entrance, STOCK, node_of};
+use super::entrances::{CAMERAS, Crowd, Entrance, REFUSED, STOCK, node_of};
 use super::{POOL, Role, Scene, pass, troubles, verdict};
 use crate::nodes::name_at;
 use crate::{ScenarioContext, ensure, images};
@@ -75,7 +76,9 @@ pub fn backlog(context: &ScenarioContext, entrance: Entrance) -> Result<String, 
     let percent = 100.0 * scene.rate(Duration::from_secs(30))? / usual;
     let status = verdict(&troubles(&scene.nodes)?);
     let elections = scene.nodes.wait_ready()?.term.0 - formed.term.0;
-    let seen = format!("{percent:.0} % of {usual:.0} images/s, {elections} elections; status: {status}");
+    let refused = REFUSED.load(Ordering::Relaxed);
+    let seen =
+        format!("{percent:.0} % of {usual:.0} images/s, {refused} refused, {elections} elections; status: {status}");
     ensure(usual > 0.0 && percent >= PERCENT_MIN && elections == 0 && !status.contains("slower"), || seen.clone())?;
 
     if entrance == Entrance::Send {

@@ -40,6 +40,8 @@ with heliograph.Heliograph(url, key_file=key, patience=600).sending(spool=spool)
 
 /// Numbers the uploads.
 static UPLOADS: AtomicU64 = AtomicU64::new(0);
+/// Counts those that got 503. Each situation has its own process.
+pub static REFUSED: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Entrance {
@@ -221,6 +223,9 @@ fn skip_answer(stream: &mut impl BufRead) -> io::Result<()> {
         let line = line?;
         if line.is_empty() {
             return io::copy(&mut stream.take(length), &mut io::sink()).map(drop);
+        }
+        if line.starts_with("HTTP/1.1 503") {
+            REFUSED.fetch_add(1, Ordering::Relaxed);
         }
         if let Some(value) = line.strip_prefix("content-length: ") {
             length = value.parse().map_err(io::Error::other)?;
