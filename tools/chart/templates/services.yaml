@@ -22,7 +22,7 @@ metadata:
 spec:
   type: {{ .Values.service.type }}
   {{- if .Values.s3.enabled }}
-  # An S3 consumer deletes at the node that it has downloaded from.
+  {{- /* An S3 consumer must delete at the node that it has downloaded from. */}}
   sessionAffinity: {{ .Values.service.sessionAffinity | default "ClientIP" }}
   {{- end }}
   selector: {{- include "heliograph.nodeSelector" . | nindent 4 }}
