@@ -135,7 +135,7 @@ impl Credentials {
     /// Reads the text of a key file.
     pub fn parse(text: &str) -> Result<Credentials, KeyError> {
         let text = text_file::plain(text);
-        let malformed = |error: rustls::pki_types::pem::Error| KeyError::Malformed(error.to_string());
+        let malformed = |_| KeyError::Malformed("it is cut short or damaged".to_owned());
         let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
         let mut authorities = certificates.map_err(malformed)?;
         let private = PrivateKeyDer::pem_slice_iter(text.as_bytes()).next().transpose().map_err(malformed)?;

@@ -35,7 +35,7 @@ Examples:
   helio cluster plan 9 --weight 1    if a node 9 joins")]
     Plan {
         /// Id of the node; it may be new.
-        #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(value_name = "NODE", value_parser = crate::arguments::node_id)]
         node: u64,
         /// The weight that it would have.
         #[arg(long, value_name = "0-16", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=16))]
@@ -59,7 +59,7 @@ Examples:
   helio cluster can-stop 3 --wait 1h")]
     CanStop {
         /// Id of the node.
-        #[arg(value_name = "NODE", env = "HELIO_ID", value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(value_name = "NODE", env = "HELIO_ID", value_parser = crate::arguments::node_id)]
         node: u64,
         /// Keep asking for this long while the answer is no. Nodes that wait together take turns: each needs a yes for
         /// 5 seconds in a row for every node with a lower id. The wait ends early if no majority answers for --timeout.
@@ -80,7 +80,7 @@ Examples:
 Manual: docs/operate/cluster.md")]
     Drain {
         /// Id of the node.
-        #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(value_name = "NODE", value_parser = crate::arguments::node_id)]
         node: u64,
         #[command(flatten)]
         nodes: Nodes,
@@ -101,7 +101,7 @@ Examples:
 Manual: docs/operate/cluster.md, docs/operate/recovery.md")]
     Remove {
         /// Id of the node.
-        #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(value_name = "NODE", value_parser = crate::arguments::node_id)]
         node: u64,
         /// If the node is down, give up images that no other node stores. Their receivers and senders are told.
         #[arg(long)]
@@ -121,7 +121,7 @@ Examples:
 Manual: docs/operate/recovery.md")]
     Gone {
         /// Id of a node that is down.
-        #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(value_name = "NODE", value_parser = crate::arguments::node_id)]
         node: u64,
         #[command(flatten)]
         nodes: Nodes,
@@ -145,7 +145,7 @@ Examples:
 Manual: docs/operate/recovery.md")]
     GiveUp {
         /// Id of the node.
-        #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(value_name = "NODE", value_parser = crate::arguments::node_id)]
         node: u64,
         /// Do not ask. Required without a terminal.
         #[arg(long)]
@@ -239,7 +239,7 @@ pub struct ClusterSetArguments {
     #[arg(long, value_name = "SIZE", value_parser = admin::status::repair::parse_rate)]
     pub repair_rate_min: Option<u64>,
     /// The node to which --weight and --zone apply.
-    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..), requires = "seat")]
+    #[arg(long, value_name = "ID", value_parser = crate::arguments::node_id, requires = "seat")]
     #[arg(help_heading = "One node")]
     pub node: Option<u64>,
     /// Its share of the receivers and images, relative to other nodes. With 0, it gets new images only if no other can

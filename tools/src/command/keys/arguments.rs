@@ -44,7 +44,7 @@ Examples:
   helio keys node 1 --hosts 10.0.0.1,n1.example")]
     Node {
         /// The ids of the nodes.
-        #[arg(required = true, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(required = true, value_name = "ID", value_parser = crate::arguments::node_id)]
         nodes: Vec<u64>,
         /// Names and addresses at which clients of HTTPS reach them [default: those of the node's former key]
         #[arg(long, value_name = "HOST,...", value_delimiter = ',', value_parser = parse_host)]
