@@ -399,7 +399,7 @@ def test_outputs_need_only_the_right_to_send(scenario):
 
 @pytest.mark.workers(("command",), needs_keys=True)
 def test_wrong_receiver_of_outputs_ends_the_worker_and_costs_no_attempt(scenario):
-    scenario.allow("--receive", scenario.pool, "--send-to", "galery,galery@east")
+    scenario.allow("--receive", scenario.pool, "--send-to", "galery", "--send-to", "galery@east")
     scenario.send("frame")
     for receiver in ("galery", "galery@east", scenario.receiver):
         command = ["work", scenario.pool, "--outputs-to", receiver, "--", "sh", "-c", "echo crop >$HELIO_OUTPUTS/crop"]

@@ -40,7 +40,7 @@ use cluster::runner::{Completion, Runner, trial};
 
 fn main() -> ExitCode {
     type Part = fn(bool) -> Result<String, Problem>;
-    let parts: [(&str, Part, bool); 22] = [
+    let parts: [(&str, Part, bool); _] = [
         ("admission", admission::run, false),
         ("rights", rights::run, false),
         ("restricted", restricted::run, false),
