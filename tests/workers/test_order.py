@@ -194,8 +194,9 @@ def test_standby_takes_over_after_an_end_and_after_silence(scenario):
 
     def takes_over(name, seconds):
         began = time.monotonic()
-        scenario.receives(name)
+        scenario.until("the standby's turn", lambda: not standbys(scenario))
         assert time.monotonic() - began < seconds + SLACK_SECONDS
+        scenario.receives(name)
 
     first = scenario.start_receiver(standby="first")
     scenario.receives("image0")
