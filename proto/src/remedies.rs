@@ -290,6 +290,13 @@ pub fn link_removed(name: &str) -> String {
     format!("the link {name:?} was removed; `helio link add` opens it again")
 }
 
+pub fn too_large_for_link(name: &str, bytes_max: u64) -> String {
+    format!("the cluster {name:?} accepts images up to {bytes_max} bytes; if that has changed, repeat `helio link add`")
+}
+
+pub const LINK_KEY_NEEDS_UPGRADE: &str =
+    "a link gets another key file only after all nodes are upgraded: see `helio cluster upgraded`";
+
 pub fn link_used_by_route(name: &str, route: &str) -> String {
     format!("the route {route:?} sends over {name:?}: change it first, with `helio route remove`")
 }

@@ -583,8 +583,7 @@ impl Admitter<'_> {
             return refuse(self.out, asker, Refusal::LinkInvalid, &text);
         }
         if self.state.links().would_drop_access(&change, self.state.enabled()) {
-            let text = "a link gets another key file only after all nodes are upgraded: see `helio cluster upgraded`";
-            return refuse(self.out, asker, Refusal::LinkInvalid, text);
+            return refuse(self.out, asker, Refusal::LinkInvalid, remedies::LINK_KEY_NEEDS_UPGRADE);
         }
         let outboxes = (0..OUTBOXES).map(|number| links::outbox(&change.link.name, number));
         if matches!(change.action, LinkAction::Add | LinkAction::Reset) {

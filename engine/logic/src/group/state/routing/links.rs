@@ -48,10 +48,7 @@ impl LinkTable {
                 Err(Rejection::new(Refusal::UnknownReceiver, text))
             }
             Some(link) if length > link.image_bytes_max => {
-                let text = format!(
-                    "the cluster {name:?} accepts images up to {} bytes; if that has changed, repeat `helio link add`",
-                    link.image_bytes_max
-                );
+                let text = remedies::too_large_for_link(name, link.image_bytes_max);
                 Err(Rejection::new(Refusal::ImageTooLarge, text))
             }
             Some(_) => Ok(()),
