@@ -129,7 +129,11 @@ fn read_access(name: &str, entry: &DesiredLink) -> Result<String, Error> {
     let Some(path) = &entry.access else { return Ok(String::new()) };
     let unusable = |reason| ApplyError::AccessUnusable { link: name.to_owned(), path: path.clone(), reason };
     let text = text_file::read(path).map_err(|error| unusable(error.to_string()))?;
-    Credentials::parse(&text).map_err(|error| unusable(error.to_string()))?;
+    // `find_link` refuses such a key too, but a rebuild goes on after its errors.
+    if Credentials::parse(&text).map_err(|error| unusable(error.to_string()))?.certificate().is_some() {
+        let reason = "it allows everything in that cluster: make a key there with `helio keys client NAME --link`";
+        return Err(unusable(reason.to_owned()).into());
+    }
     warn_if_public(path);
     Ok(text)
 }
